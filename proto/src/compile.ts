@@ -20,7 +20,7 @@ import { Reader, WireType } from './wire.ts';
 
 /** Alternatives of a template (semantics 2.11). */
 const alternativesMax = 8;
-/** Values of an `any_of` matcher (semantics 2.8). */
+/** Values of an `any_of` matcher (semantics 2.1). */
 const anyOfValuesMax = 256;
 /**
  * Total number of matchers and `any_of` values in a template, including nested ones. Enough for a
@@ -328,7 +328,7 @@ class Compiler extends Reader {
 
 /**
  * Shortens three negations in a row to one. Otherwise each element of a long list could be compared
- * 30 times. Two remain, because `not not "a"` does not fix a field for routing (semantics 6.9).
+ * 30 times. Two remain, because `not not "a"` does not fix a field for routing (semantics 6.8).
  */
 function negationOf(matcher: CompiledMatcher): CompiledMatcher {
   if (matcher.kind === 'negation' && matcher.matcher.kind === 'negation') return matcher.matcher;

@@ -35,8 +35,8 @@ const KeyTag = {
 } as const;
 
 /**
- * Ends a string, bytes, a list or a record. In a hash it also stands for a missing field (semantics
- * 6.4).
+ * Ends a string, bytes, a list or a record. In a hash it also stands for a missing field (see
+ * vectors/README.md).
  */
 export const KEY_END = 0x00;
 /** Follows each 0 inside a string or bytes. */

@@ -28,7 +28,7 @@ export const limits = {
    * values.
    */
   matcherDepthMax: 32,
-  /** Slots of the routing hash (semantics 6.2). */
+  /** Slots of the routing hash (semantics 6.1). */
   slotCount: 4_096,
 } as const;
 

@@ -185,7 +185,7 @@ class Life {
   }
 }
 
-test('each of 300 spikes splits its queue within 30 s, and leaves no partitions [6.20, 6.26]', async (t) => {
+test('each of 300 spikes splits its queue within 30 s, and leaves no partitions [6.6]', async (t) => {
   const life = new Life();
   let most = 0;
   for (let spike = 1; spike <= 300; spike += 1) {
@@ -204,7 +204,7 @@ test('each of 300 spikes splits its queue within 30 s, and leaves no partitions 
 });
 
 for (const load of [0.01, 0.55, 0.6, 0.7, 1, 1.5, 2, 5])
-  test(`a steady load of ${load} nodes keeps its layout, also after a spike [6.20, 6.26]`, async (t) => {
+  test(`a steady load of ${load} nodes keeps its layout, also after a spike [6.6]`, async (t) => {
     const life = new Life();
     life.begin('queue', 2 * capacityPerS);
     await life.pass(60);

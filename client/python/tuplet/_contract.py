@@ -130,7 +130,7 @@ def error_of(call: Any, address: str) -> TupletError:
 
 
 def warn_of_retries(failures: int, error: TupletError) -> None:
-    """Warns if this many failures in a row are more than a short fault (semantics 10.17)."""
+    """Warns if this many failures in a row are more than a short fault (thresholds.md)."""
     if failures >= _FAILURES_MIN and time.monotonic() >= _next_warnings.get(error.reason, 0):
         _next_warnings[error.reason] = time.monotonic() + _WARNING_SECONDS
         log.warning("still retrying after %d failures: %s", failures, error)

@@ -19,7 +19,7 @@ from ._values import Seconds, duration_of, seconds_of
 if TYPE_CHECKING:
     from ._client import Client
 
-# A take must be less than this far ahead of the oldest open one (semantics 4.17).
+# A take must be less than this far ahead of the oldest open one (thresholds.md).
 _WINDOW = 4_096
 _RECEIPTS_MAX = 1_000
 # A cancelled take waits this long until its tuple is back, so that the next call finds it.

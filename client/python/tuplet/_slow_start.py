@@ -1,7 +1,7 @@
 """Paces the reports that follow a broken stream, and finds one that breaks every stream.
 
 A proxy can limit the bytes of a whole stream. If each new stream repeated all open reports at once,
-it would break again before the first reply (semantics 10.17).
+it would break again before the first reply (thresholds.md).
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ const lookupMs = 2_000;
 const lookupDoublingsMax = 3;
 
 /**
- * The id of a space, and the version of the cluster map that contains it (semantics 6.7). The
+ * The id of a space, and the version of the cluster map that contains it (semantics 6.12). The
  * client looks them up for the first call, and again when the server reports that the version is
  * out of date.
  */

@@ -7,7 +7,7 @@ import { Session, SessionCall, type SessionHost } from './session.ts';
 
 /**
  * Maximum number of open operations in a lane, and of sequence numbers that a session can use above its
- * low watermark (semantics 4.17). Four full lanes reach the server's limit of calls on a connection.
+ * low watermark (thresholds.md). Four full lanes reach the server's limit of calls on a connection.
  */
 export const openPerLaneMax = 4_096;
 /**

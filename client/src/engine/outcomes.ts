@@ -12,7 +12,7 @@ import { answerUnreadable, closedWhileWaiting, sessionExpired, timedOut } from '
 import { isSessionOver } from './session.ts';
 import { errorOf } from './status.ts';
 
-/** Even an idle client tells the partitions to drop results of this many bytes (semantics 10.13). */
+/** Even an idle client tells the partitions to drop results of this many bytes (thresholds.md). */
 const largeResultBytes = 16_384;
 
 /** A partition stores these errors as the result of a change. So they also hold for its earlier attempts. */

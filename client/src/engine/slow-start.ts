@@ -1,5 +1,5 @@
 /**
- * Paces the requests that follow a broken stream, and finds one that breaks every stream (semantics 10.17).
+ * Paces the requests that follow a broken stream, and finds one that breaks every stream (thresholds.md).
  * A proxy can limit the bytes of a whole stream. If each new stream repeated all open requests at once,
  * it would break again before the first answer.
  */

@@ -1,4 +1,4 @@
-/** Warns of retries that do not end soon (semantics 10.17). */
+/** Warns of retries that do not end soon (thresholds.md). */
 import type { TupletError } from '../error.ts';
 
 /** Warn after this many failures in a row, which take longer than an election. */

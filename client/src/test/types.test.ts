@@ -121,7 +121,7 @@ async function recursiveTypes(json: Json, tree: Tree): Promise<void> {
   await space.write(['json', json, tree]);
 }
 
-test('types follow from templates [1.17]', (tt) => {
+test('types follow from templates [1.13]', (tt) => {
   tt.is(typeof recursiveTypes, 'function');
   tt.is(typeof calls, 'function');
   tt.is(typeof storedTypes, 'function');

@@ -25,7 +25,7 @@ test('a long message keeps its beginning and its end, without half characters', 
   }
 });
 
-test('§10 every reason has a row with a gRPC code, a text and an action [10.2]', (t) => {
+test('§10 every reason has a row with a gRPC code, a text and an action [10.1]', (t) => {
   const rows: unknown = JSON.parse(readFileSync(join(home, 'errors.json'), 'utf8'));
   if (!Array.isArray(rows)) return t.fail();
   t.is(rows.length, Object.keys(errorRows).length);
@@ -46,7 +46,7 @@ test('§10 every reason has a row with a gRPC code, a text and an action [10.2]'
   }
 });
 
-test('§10 NO_LEADER is definite, OUTCOME_UNKNOWN is not [10.2]', (t) => {
+test('§10 NO_LEADER is definite, OUTCOME_UNKNOWN is not [10.1]', (t) => {
   t.like(errorRow('NO_LEADER'), { code: 'UNAVAILABLE', definite: true, retryable: true });
   t.like(errorRow('OUTCOME_UNKNOWN'), { code: 'UNAVAILABLE', definite: false, retryable: true });
   t.like(errorRow('SESSION_BUSY'), { code: 'RESOURCE_EXHAUSTED' });

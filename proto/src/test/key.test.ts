@@ -21,7 +21,7 @@ function keyOrder(a: Value, b: Value): number {
 }
 
 for (const [name, arbitrary] of Object.entries({ scalar, small, value })) {
-  test(`§1 keys sort like their values: ${name} [1.12, 1.14]`, (t) => {
+  test(`§1 keys sort like their values: ${name} [1.12]`, (t) => {
     const property = fc.property(
       arbitrary,
       arbitrary,
@@ -32,7 +32,7 @@ for (const [name, arbitrary] of Object.entries({ scalar, small, value })) {
   });
 }
 
-test('§1 ints beyond 2^53 sort between the doubles around them [1.4, 1.14]', (t) => {
+test('§1 ints beyond 2^53 sort between the doubles around them [1.4, 1.12]', (t) => {
   const near = fc.tuple(int, fc.bigInt(-1_100n, 1_100n), fc.boolean());
   let kept = 0;
   const property = fc.property(near, ([start, distance, asFloat]) => {

@@ -40,13 +40,13 @@ function slotsOf(
 const actual = (value: Value): MatcherSpec => ({ kind: 'actual', value });
 const any: MatcherSpec = { kind: 'any' };
 
-/** Semantics 6.4, implemented with BigInt and arrays. */
+/** The formula of vectors/README.md, implemented with BigInt and arrays. */
 function plainSlot(name: string, tag: Value): number {
   const input = [...keyOf(name), ...keyOf(tag), 0, 0];
   return Number(hash64(Uint8Array.from(input)) % 4_096n);
 }
 
-test('§6 the tag alone determines the slot, and equal tags share it [6.2, 6.4]', (t) => {
+test('§6 the tag alone determines the slot, and equal tags share it [6.1]', (t) => {
   t.is(slotOf(['b', 1]), plainSlot('jobs', 'b'));
   t.is(slotOf(['b', 1]), slotOf(['b', 2, 3]));
   t.is(slotOf([2, 'x']), slotOf([new Float(2)]));
@@ -76,7 +76,7 @@ test('§6 a template is pinned if its tag is an actual value, or an `in` with on
   t.deepEqual(slotsOf([{ matchers: [one] }]), pinned);
 });
 
-test('§6 not, range, prefix, any and formal matchers never pin [6.9]', (t) => {
+test('§6 not, range, prefix, any and formal matchers never pin [6.8]', (t) => {
   const open: readonly MatcherSpec[] = [
     any,
     { kind: 'formal', formal: Kind.NULL },
@@ -115,7 +115,7 @@ test('§6 alternatives with different tags pin if their tags share a slot [6.8]'
   t.deepEqual(slotsOf([{ matchers: [tags] }]), { kind: 'pinned', slot: slotOf([found[0]]) });
 });
 
-test("§6 a matching tuple is always in one of the template's slots [6.10]", (t) => {
+test("§6 a matching tuple is always in one of the template's slots [6.11]", (t) => {
   let matched = 0;
   const named = smallTuple.map((fields) => ['a', ...fields]);
   const sources = template.map((alternatives) => [

@@ -77,7 +77,7 @@ const bounds: readonly (readonly [InvalidReason, number, TemplateSpec, TemplateS
   ],
 ];
 
-test('§2 a template is accepted at each limit, and rejected beyond it with the limit [2.8, 2.11, 2.13]', (t) => {
+test('§2 a template is accepted at each limit, and rejected beyond it with the limit [2.1, 2.11, 2.13]', (t) => {
   for (const [reason, limit, at, beyond] of bounds) {
     t.true(compileTemplate(encodeTemplate(at)) instanceof Template, `${reason} ${limit}`);
     t.like(problemOf(encodeTemplate(beyond)), { reason, limit });

@@ -41,7 +41,7 @@ const unhex = (text: Json | undefined): Uint8Array =>
 const part = (row: Case, name: string): Json => row[name] ?? null;
 const text = (row: Case, name: string): string => String(row[name]);
 
-test('there are at least 400 vectors, and the files are up to date [1.15]', (t) => {
+test('there are at least 400 vectors, and the files are up to date [1.13]', (t) => {
   t.true(names.flatMap(casesOf).length >= 400);
   t.notThrows(() =>
     execFileSync('node', ['tools/vectors.mjs', '--check'], { cwd: home, stdio: 'pipe' }),
@@ -115,7 +115,7 @@ test('invalid encodings are rejected with a reason of errors.json', (t) => {
   }
 });
 
-test('§1 key encodings follow the description in the specification [1.14]', (t) => {
+test('§1 key encodings follow the description in the specification [1.12]', (t) => {
   for (const row of casesOf('key'))
     t.is(hex(naiveKey(valueFromJson(part(row, 'value')))), text(row, 'hex'));
 });
@@ -131,7 +131,7 @@ test('§1 the cases are sorted by value and by key [1.12]', (t) => {
   }
 });
 
-test('§6 hashes equal those of a second implementation [6.4]', (t) => {
+test('§6 hashes equal those of a second implementation [6.1]', (t) => {
   for (const row of casesOf('hash')) {
     const h = naiveHash([...unhex(text(row, 'hex'))]);
     t.is(h.toString(16).padStart(16, '0'), text(row, 'h'));
@@ -154,7 +154,7 @@ function groupsOf(row: Case): readonly (readonly Value[])[] {
   return (part(row, 'tagGroups') as readonly Case[][]).map((tags) => tags.map(valueFromJson));
 }
 
-test('§6 slots and pinning equal those of a second implementation [6.4, 6.8, 6.13, 6.14]', (t) => {
+test('§6 slots and pinning equal those of a second implementation [6.1, 6.8, 6.13, 6.14]', (t) => {
   for (const row of casesOf('routing')) {
     const name = text(row, 'routingName');
     if ('together' in row) {

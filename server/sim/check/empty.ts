@@ -147,7 +147,7 @@ function hiddenFor(
 
 /**
  * After one client did not see a tuple because its lease was over, no other client sees it
- * (semantics 4.26).
+ * (semantics 4.25).
  */
 function reappeared(history: History, violations: Violation[]): void {
   for (const line of timelineOf(history).lines.values()) {

@@ -158,7 +158,7 @@ function intervalsOf(
     }
     if (before !== undefined) before.to = at;
     const over = event.leaseEndMs !== null && event.atMs >= event.leaseEndMs;
-    // A claimed tuple outlasts its lease (semantics 5.9), so a client can still cancel it.
+    // A claimed tuple outlasts its lease (semantics 3.25), so a client can still cancel it.
     const endsClaim = event.kind === 'CANCELLED' && state === 'claimed';
     if (over && needsLease.has(event.kind) && !endsClaim) {
       say(

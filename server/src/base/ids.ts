@@ -26,7 +26,7 @@ export type LogIndex = Brand<number, 'LogIndex'>;
  * 4.24).
  */
 export type TimestampMs = Brand<number, 'TimestampMs'>;
-/** One of 4,096 hash values (semantics 6.2). */
+/** One of 4,096 hash values (semantics 6.1). */
 export type Slot = Brand<number, 'Slot'>;
 /** A space, from 1. Never reused. */
 export type SpaceId = Brand<number, 'SpaceId'>;

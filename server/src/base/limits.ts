@@ -137,16 +137,16 @@ export const limits = {
   endedMarkMs: 600_000,
   /**
    * The sequence number of an operation must be less than this above the low watermark of its
-   * session (semantics 4.17).
+   * session (thresholds.md).
    */
   sessionOperationsMax: 4_096,
   /**
    * Maximum size of the results and unacknowledged tuples of a session in a partition, in bytes
-   * (semantics 4.17).
+   * (thresholds.md).
    */
   sessionBytesMax: 67_108_864,
   /**
-   * Maximum number of claims of a session in a partition (semantics 4.17). If the session ends, one
+   * Maximum number of claims of a session in a partition (thresholds.md). If the session ends, one
    * entry ends all of them, which takes about 60 ms.
    */
   sessionClaimsMax: 16_384,
@@ -170,7 +170,7 @@ export const limits = {
   requestResultBytesMax: 8_388_608,
   /**
    * Results that are younger than this, in ms, can use four times as much. The SDK resends a write without
-   * a session for 100 s, and a node for another 10 s (semantics 4.29).
+   * a session for 100 s, and a node for another 10 s (thresholds.md).
    */
   requestResultYoungMs: 120_000,
   /** Maximum size of the events that a partition keeps, in bytes (semantics 8.8). 0 keeps none. */

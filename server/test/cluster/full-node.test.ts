@@ -75,7 +75,7 @@ test.serial(
   },
 );
 
-test.serial('neither missing replicas nor drains overfill a small node [6.25]', async (t) => {
+test.serial('neither missing replicas nor drains overfill a small node [6.22]', async (t) => {
   const cluster = await ServerCluster.start(2, { arguments: withoutFiles });
   t.teardown(() => cluster.dispose());
   await using client = await connect(cluster.url());

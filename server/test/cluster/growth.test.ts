@@ -69,7 +69,7 @@ test.serial(
   },
 );
 
-test.serial('nodes with numbers above 255 get and give up replicas [6.22, 6.24]', async (t) => {
+test.serial('nodes with numbers above 255 get and give up replicas [6.22]', async (t) => {
   const seed = `127.0.0.1:${(await freePorts(1))[0]}`;
   const members = ['--node', '255', '--initial-members', `255=${seed}`, '--insecure'];
   const first = await start(t, ...members, '--partitions', '3');

@@ -76,7 +76,7 @@ for (const sdk of isFull ? sdks : []) {
   );
 }
 
-test('with the settings of the guide, nginx carries large results and many waits [10.17]', async (t) => {
+test('with the settings of the guide, nginx carries large results and many waits [10.1]', async (t) => {
   const authority = Authority.for(t);
   authority.sign('proxy');
   const { certificate, key } = authority.sign('node', { names: 'DNS:tuplet.internal' });

@@ -177,7 +177,7 @@ test('cancels that wait in one space do not keep out those of another [5.29]', a
   await Promise.all(cancels);
 });
 
-test('the reasons of stops are cut off if they exceed the budget of their space [10.13]', async (t) => {
+test('the reasons of stops are cut off if they exceed the budget of their space [10.10]', async (t) => {
   const { client } = await startHouse(t);
   await client.admin.createSpace('small', { maxBytes: 1e6 });
   const space = client.space('small');

@@ -125,7 +125,7 @@ test('one invalid result rejects the whole completion [5.6]', async (t) => {
   t.deepEqual([await countOf(bare, READY), await countOf(bare, CLAIMED)], [0, 1]);
 });
 
-test('a worker that dies loses its claim, and its late result is rejected [5.2, 5.4, 5.7, 5.9]', async (t) => {
+test('a worker that dies loses its claim, and its late result is rejected [5.2, 5.4, 5.7, 3.25]', async (t) => {
   const house = await startHouse(t);
   const { node, bare, space } = house;
   const [dying, next] = [await Worker.start(house), await Worker.start(house)];

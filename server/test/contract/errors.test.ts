@@ -36,7 +36,7 @@ const failing: readonly (readonly [string, (client: BareClient) => Promise<CallF
   ],
 ];
 
-test('every failure is a gRPC status with ErrorInfo and a reason from the table [10.1, 10.2]', async (t) => {
+test('every failure is a gRPC status with ErrorInfo and a reason from the table [10.1]', async (t) => {
   const { bare, space } = await startHouse(t);
   await space.write(['job', secret]);
   for (const [reason, call] of failing) {
@@ -90,7 +90,7 @@ test('if waiting helps, an error says when to retry [10.1]', async (t) => {
   exchange.stream.cancel();
 });
 
-test('INVALID_ARGUMENT names the field, in the SDK too [10.3]', async (t) => {
+test('INVALID_ARGUMENT names the field, in the SDK too [1.21]', async (t) => {
   const { bare, space } = await startHouse(t);
   const items = [{ tuple: tuple('a', 1) }, { tuple: Buffer.from('0a00', 'hex') }];
   const failure = await bare.failure(methods.write, { space: jobs, items });

@@ -20,7 +20,7 @@ test('the second page of all partitions without an order follows the first [3.40
   t.deepEqual(second.tuples, rows.slice(10, 20));
 });
 
-test('a question about session 0 is rejected [10.3]', async (t) => {
+test('a question about session 0 is rejected [1.21]', async (t) => {
   const { bare } = await startHouse(t);
   const failure = await bare.failure(admin.describeCluster, { sessions: [1, 0] });
   t.is(failure.reason, 'REQUEST_INVALID');

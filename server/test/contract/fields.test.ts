@@ -1,4 +1,4 @@
-/** Named fields (semantics 2.15, 7.15 to 7.17). */
+/** Named fields (semantics 2.1, 7.15 to 7.17). */
 import { type Claim, t as m, metaOf, type Space, Timestamp, TupletError } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { advanceUntil, type House, startHouse } from './house.ts';
@@ -238,7 +238,7 @@ test('a handler that ends its claim and returns tuples is reported [5.3]', async
 });
 
 testWithSeats(
-  'old tuples have null in an added field, also for templates [2.15, 7.17]',
+  'old tuples have null in an added field, also for templates [2.1, 7.17]',
   async (t, { space }) => {
     const Seat = await space.define('seat', withBuyer);
     await space.put(Seat({ id: 1, price: 1, state: 'sold', buyer: 'ann' }));

@@ -183,7 +183,7 @@ test('each way in which a job can end is recorded once [13.2]', async (t) => {
   t.deepEqual(await numbersIn(shop, { reason: 'STOCK' }), ['dead', 'dead']);
 });
 
-test('pages have each match of all partitions once, the newest first, from memory and files [13.5, 13.8]', async (t) => {
+test('pages have each match of all partitions once, the newest first, from memory and files [13.5]', async (t) => {
   const { node, shop, bare, changes } = await startSpreadShop(t);
   const before = changes();
   for (let from = 0; from < 1_500; from += 150) {
@@ -232,7 +232,7 @@ test('pages have each match of all partitions once, the newest first, from memor
   t.is(failureOf((await t.throwsAsync(cut, { any: true })) as never).reasonText, 'CURSOR_INVALID');
 });
 
-test('jobs that are larger than a page come one by one [13.8]', async (t) => {
+test('jobs that are larger than a page come one by one [13.5]', async (t) => {
   const { shop } = await startSpreadShop(t);
   for (let at = 0; at < 6; at += 1) await finish(shop, at, at + 1, 600_000);
   t.deepEqual((await numbersIn(shop)).sort(), [0, 1, 2, 3, 4, 5]);

@@ -79,7 +79,7 @@ test('a killed process loses no event [12.2]', async (t) => {
   t.deepEqual(await advanceUntil(node, readUntil(space, 3)), [2, 3]);
 });
 
-test('another template or other kinds do not change a reader [12.1, 12.8]', async (t) => {
+test('another template or other kinds do not change a reader [12.1]', async (t) => {
   const { space } = await startHouse(t, { partitions: 2 });
   await create(space);
   await write(space, 1);

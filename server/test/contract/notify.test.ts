@@ -154,7 +154,7 @@ test('events of one partition arrive in commit order, each once, under load from
   stream.stream.cancel();
 });
 
-test('the events of a batch share a revision, the last is marked, and no cursor is inside [8.5, 8.6]', async (t) => {
+test('the events of a batch share a revision, the last is marked, and no cursor is inside [8.5, 8.7]', async (t) => {
   const { node, bare, space } = await startHouse(t);
   const stream = bare.notify({ space: jobs, from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
@@ -235,7 +235,7 @@ test('a partition keeps 8 MiB of events, and an older cursor gets CURSOR_COMPACT
   t.like(error, { reason: 'CURSOR_COMPACTED', code: 'OUT_OF_RANGE', definite: true });
 });
 
-test('a subscriber resumes after 18 MB of events that did not match [8.6, 8.7]', async (t) => {
+test('a subscriber resumes after 18 MB of events that did not match [8.7]', async (t) => {
   const { space, bare } = await startHouse(t);
   const wanted = { space: jobs, template: template('job', 'wanted') };
   const stream = bare.notify({ ...wanted, from: fromNow });

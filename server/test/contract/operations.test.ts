@@ -204,7 +204,7 @@ test('concurrent increments of several clients add up, for ints and floats [3.11
   }
 });
 
-test('an increment that overflows in either direction changes nothing [3.12]', async (t) => {
+test('an increment that overflows in either direction changes nothing [3.11]', async (t) => {
   const { space } = await startHouse(t);
   for (const [tag, edge, delta] of [
     ['up', 2n ** 63n - 1n, 1],

@@ -302,7 +302,7 @@ test('a job that waits for a tuple gets it when its turn has come [5.32, 7.10]',
   t.deepEqual(await space.take(['done']), ['done']);
 });
 
-test('statistics count the jobs that are held back as queued [3.37]', async (t) => {
+test('statistics count the jobs that are held back as queued [3.16]', async (t) => {
   const { client, space } = await startHouse(t);
   await space.define('job', { key: 1, concurrency: { perKey: 2 } });
   await space.writeMany([...jobsOf('ann', 5), ...jobsOf('bob', 1)]);

@@ -217,7 +217,7 @@ test('a schedule runs, however many others clients have claimed [11.1]', async (
   await worker.close();
 });
 
-test('a paused schedule does not run until it is resumed [11.6]', async (t) => {
+test('a paused schedule does not run until it is resumed [11.1]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.schedules.set('it', { every: 10_000 }, report);
   t.is(await space.schedules.set('it', { every: 10_000 }, report, { paused: true }), undefined);

@@ -31,7 +31,7 @@ async function start(t: ExecutionContext): Promise<House> {
   return { node, client, space: client.space('jobs') };
 }
 
-test('§1 every kind of value is read as it was written [1.13, 1.16]', async (t) => {
+test('§1 every kind of value is read as it was written [1.13]', async (t) => {
   const { space } = await start(t);
   const at = Timestamp.fromNanoseconds(-1n);
   const bytes = new Uint8Array([0, 255]);
@@ -70,7 +70,7 @@ test('§1 every kind of value is read as it was written [1.13, 1.16]', async (t)
   t.is(await space.count(), 1);
 });
 
-test('§1 t.int, t.bigint and t.number read ints as the type they promise [1.17]', async (t) => {
+test('§1 t.int, t.bigint and t.number read ints as the type they promise [1.13]', async (t) => {
   const { space } = await start(t);
   await space.write(['n', 2n ** 60n]);
   t.is(await space.readIfExists(['n', m.int]), undefined);
@@ -81,7 +81,7 @@ test('§1 t.int, t.bigint and t.number read ints as the type they promise [1.17]
   t.deepEqual(await space.take(['small', m.bigint]), ['small', 5n]);
 });
 
-test('§2 each matcher matches as documented [2.7, 2.8, 2.9, 2.10, 2.11]', async (t) => {
+test('§2 each matcher matches as documented [2.1, 2.10, 2.11]', async (t) => {
   const { space } = await start(t);
   await space.writeMany([
     ['m', 5],
@@ -154,7 +154,7 @@ test('§3 an aborted call rejects with CANCELLED, and the tuple stays [3.22]', a
   t.is(await space.count(['job', 1]), 1);
 });
 
-test('§3 no tuple is lost when aborts and writes race [3.22, 3.30]', async (t) => {
+test('§3 no tuple is lost when aborts and writes race [3.22]', async (t) => {
   const { space } = await start(t);
   let taken = 0;
   for (let round = 0; round < 200; round += 1) {
@@ -175,7 +175,7 @@ test('§3 no tuple is lost when aborts and writes race [3.22, 3.30]', async (t) 
   t.true(taken > 0, 'some takes succeeded');
 });
 
-test("§4 a closed client's taken tuples are gone, and its blocked calls are cancelled [4.19]", async (t) => {
+test("§4 a closed client's taken tuples are gone, and its blocked calls are cancelled [4.18]", async (t) => {
   const { node, space } = await start(t);
   const other = await connect(node.url);
   const jobs = other.space('jobs');

@@ -88,7 +88,7 @@ test('a repeated write of a session returns its first result [4.11]', async (t) 
   t.is(await space.count(), 1);
 });
 
-test('no partition serves a session that its home does not know [4.6]', async (t) => {
+test('no partition serves a session that its home does not know [4.5]', async (t) => {
   const { bare, space } = await startHouse(t);
   const session = await BareSession.open(bare);
   await bare.call(sessions.closeSession, { sessionId: session.id });
@@ -105,7 +105,7 @@ test('no partition serves a session that its home does not know [4.6]', async (t
   t.is(await space.count(), 0);
 });
 
-test('the end of a session gives back its tuples in every partition, and is final [4.7, 4.20]', async (t) => {
+test('the end of a session gives back its tuples in every partition, and is final [4.5, 4.20]', async (t) => {
   const house = await startHouse(t);
   const { node, bare, space } = house;
   const session = await BareSession.open(bare);
@@ -145,7 +145,7 @@ test('after a restart every session has its full lease again [4.8]', async (t) =
   t.is((await second.bare.failure(sessions.keepSession, { sessionId: session.id })).grpcCode, 9);
 });
 
-test('sessions can be opened, kept alive and closed by unary calls, and the lease has limits [4.10]', async (t) => {
+test('sessions can be opened, kept alive and closed by unary calls, and the lease has limits [4.5]', async (t) => {
   const { node, bare } = await startHouse(t);
   const { sessionId } = await bare.call(sessions.openSession, { lease: { seconds: 2, nanos: 0 } });
   await node.advance(1_500);
@@ -239,7 +239,7 @@ test('a returned take gives its tuple back, and can get no other [4.13]', async 
   }
 });
 
-test('requests below the lowest open sequence are rejected [4.15]', async (t) => {
+test('requests below the lowest open sequence are rejected [4.11]', async (t) => {
   const house = await startHouse(t);
   const { bare } = house;
   const session = await BareSession.open(bare);
@@ -336,7 +336,7 @@ test('a request id counts only in its own space [4.16]', async (t) => {
   t.deepEqual(await bare.call(methods.write, request), first);
 });
 
-test('a session has at most 4,096 unfinished operations, then is busy and forgets nothing [4.17]', async (t) => {
+test('a session has at most 4,096 unfinished operations, then is busy and forgets nothing [4.11]', async (t) => {
   const { bare } = await startHouse(t);
   const session = await BareSession.open(bare, 3_600);
   const exchange = bare.exchange();
@@ -365,7 +365,7 @@ test('a session has at most 4,096 unfinished operations, then is busy and forget
   exchange.stream.end();
 });
 
-test('a taken tuple is hidden until its receipt, and then is gone [4.18, 4.19]', async (t) => {
+test('a taken tuple is hidden until its receipt, and then is gone [4.18]', async (t) => {
   for (const of of asks) {
     const house = await startHouse(t);
     const { bare, space } = house;
@@ -396,7 +396,7 @@ test('a taken tuple is hidden until its receipt, and then is gone [4.18, 4.19]',
   }
 });
 
-test('raising the lowest open sequence number past an unacknowledged take gives the tuple back [4.21]', async (t) => {
+test('raising the lowest open sequence number past an unacknowledged take gives the tuple back [4.20]', async (t) => {
   const house = await startHouse(t);
   const { bare, space } = house;
   const session = await BareSession.open(bare);
@@ -418,7 +418,7 @@ test('raising the lowest open sequence number past an unacknowledged take gives 
   t.deepEqual(Buffer.from(back.found[0]?.tuple ?? []), Buffer.from(tuple('job', 1)));
 });
 
-test('an acknowledgement without receipts gives back the tuples below the lowest open sequence number [4.21]', async (t) => {
+test('an acknowledgement without receipts gives back the tuples below the lowest open sequence number [4.20]', async (t) => {
   const house = await startHouse(t);
   const { bare, space } = house;
   const session = await BareSession.open(bare);

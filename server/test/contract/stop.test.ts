@@ -220,7 +220,7 @@ test('stop reaches more jobs than one read returns [5.26]', async (t) => {
   t.is(await space.count(job, { states: ['dead'] }), 1_199);
 });
 
-test('a running job can be stopped or cancelled by its id after its lease has ended [5.9, 5.17, 5.26]', async (t) => {
+test('a running job can be stopped or cancelled by its id after its lease has ended [3.25, 5.17, 5.26]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.writeMany([['late'], ['late']], { leaseMs: 1_000 });
   const [stopped, cancelled] = [await space.claim(['late']), await space.claim(['late'])];

@@ -8,7 +8,7 @@ async function tagsOf({ admin }: Client): Promise<readonly TagLoad[]> {
   return spaces.find(({ name }) => name === 'jobs')?.tags ?? [];
 }
 
-test('each tag is counted by state, with what was done and what stays [3.37]', async (t) => {
+test('each tag is counted by state, with what was done and what stays [3.16]', async (t) => {
   const { client, space } = await startHouse(t);
   await space.writeMany([
     ...[1, 2, 3, 4, 5, 6].map((at) => ['pay', at]),
@@ -32,7 +32,7 @@ test('each tag is counted by state, with what was done and what stays [3.37]', a
   await eventuallyLike(t, tags, [{ ready: 4, delayed: 1, retrying: 0, dead: 0 }]);
 });
 
-test('ids in the first field do not push out the kinds of jobs [3.37]', async (t) => {
+test('ids in the first field do not push out the kinds of jobs [3.16]', async (t) => {
   const { client } = await startHouse(t);
   await client.admin.dropSpace('jobs');
   await client.admin.createSpace('jobs', { together: true });

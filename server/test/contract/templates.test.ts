@@ -66,17 +66,17 @@ test('a template matches tuples with its number of fields, or with more if it en
   t.deepEqual((await arities([m.rest])).sort(), [1, 2, 3, 4]);
 });
 
-test('any matches every value [2.2]', async (t) => {
+test('any matches every value [2.1]', async (t) => {
   const finds = await finder(t);
   t.deepEqual(await finds(m.any), everything);
 });
 
-test('a formal matches its kind, and number matches ints and floats [2.3]', async (t) => {
+test('a formal matches its kind, and number matches ints and floats [2.1]', async (t) => {
   const finds = await finder(t);
   t.deepEqual(await finds(m.null), [0]);
   t.deepEqual(await finds(m.bool), [1]);
   t.deepEqual(await finds(m.bigint), [2, 3]);
-  // The SDK has no matcher for floats alone (semantics 1.17).
+  // The SDK has no matcher for floats alone (semantics 1.13).
   const onlyFloats = Object.create(m.any, {
     spec: { value: { kind: 'formal', formal: Kind.FLOAT } },
   });
@@ -90,7 +90,7 @@ test('a formal matches its kind, and number matches ints and floats [2.3]', asyn
   t.deepEqual(await finds(m.record({})), [16, 17]);
 });
 
-test('an actual value matches an equal value, and null is no wildcard [2.4, 1.2]', async (t) => {
+test('an actual value matches an equal value, and null is no wildcard [2.1, 1.2]', async (t) => {
   const finds = await finder(t);
   const equal: [Writable, number[]][] = [
     [null, [0]],
@@ -135,7 +135,7 @@ test('NaN is in no range, whatever the bounds [2.6]', async (t) => {
   t.true((await finds(m.not(m.atLeast(0)))).includes(6));
 });
 
-test('a prefix matches strings or bytes that begin with it [2.7]', async (t) => {
+test('a prefix matches strings or bytes that begin with it [2.1]', async (t) => {
   const finds = await finder(t);
   t.deepEqual(await finds(m.prefix('a')), [7, 8]);
   t.deepEqual(await finds(m.prefix('ab')), [8]);
@@ -143,7 +143,7 @@ test('a prefix matches strings or bytes that begin with it [2.7]', async (t) => 
   t.deepEqual(await finds(m.prefix(new Uint8Array([1]))), [10, 11]);
 });
 
-test('in matches any of up to 256 values [2.8]', async (t) => {
+test('in matches any of up to 256 values [2.1]', async (t) => {
   const finds = await finder(t);
   t.deepEqual(await finds(m.oneOf(3, 'b', null, [1, 'x'])), [0, 3, 4, 9, 14]);
   const many = (count: number): Writable[] => Array.from({ length: count }, (_, at) => at + 3);
@@ -152,7 +152,7 @@ test('in matches any of up to 256 values [2.8]', async (t) => {
   t.is(rejected.reason, 'TEMPLATE_INVALID');
 });
 
-test('not matches every value, of any kind, that its matcher does not match [2.9]', async (t) => {
+test('not matches every value, of any kind, that its matcher does not match [2.1]', async (t) => {
   const finds = await finder(t);
   const inners = [3, m.string, m.prefix('a'), m.between(0, 9), m.list(m.rest), m.not(m.null)];
   for (const inner of inners) {
@@ -219,7 +219,7 @@ function looks(spec: TemplateSpec, fields: readonly Value[]): { looks: number; b
   return { looks: count, bytes: bytes.length };
 }
 
-test('a match costs at most alternatives times bytes, even for the worst templates [2.12]', (t) => {
+test('a match costs at most alternatives times bytes, even for the worst templates [2.10]', (t) => {
   const text = 'a'.repeat(2_000);
   const deep = (depth: number, inner: MatcherSpec): MatcherSpec =>
     depth === 0 ? inner : { kind: 'negation', matcher: deep(depth - 1, inner) };

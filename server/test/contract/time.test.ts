@@ -94,7 +94,7 @@ test('calls that are sent without awaiting all take effect, each once, in any or
   t.is((await space.count()) + gone.length, 100, 'each tuple was either taken or remains');
 });
 
-test('snapshots contain results and closed operations [4.14]', (t) => {
+test('snapshots contain results and closed operations [4.11]', (t) => {
   const d = new Driver();
   d.know(away);
   const [a, b] = [d.write('a'), d.write('b')];
@@ -174,7 +174,7 @@ function msOf(instant: { seconds: number; nanos: number } | null | undefined): n
   return (instant?.seconds ?? 0) * 1_000 + (instant?.nanos ?? 0) / 1_000_000;
 }
 
-test('an answer that omits an expired tuple waits until a timestamp past its deadline is durable [4.26]', async (t) => {
+test('an answer that omits an expired tuple waits until a timestamp past its deadline is durable [4.25]', async (t) => {
   const world = new HostWorld();
   const host = await world.start({ partitions: 1 });
   const router = world.router(host);

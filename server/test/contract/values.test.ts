@@ -47,7 +47,7 @@ async function equality(
 
 test('null is a value and equals only null [1.2]', (t) => equality(t, [null], [0], [''], [[]]));
 
-test('a bool equals only the same bool, and no number [1.3]', (t) =>
+test('a bool equals only the same bool, and no number [1.12]', (t) =>
   equality(t, [true], [false], [1], [0]));
 
 test('numbers are equal if their mathematical values are, whatever their kind [1.4]', (t) =>
@@ -69,7 +69,7 @@ test('NaN equals NaN, and -0 equals 0 [1.5]', (t) =>
 test('strings are equal if their code points are, without normalization [1.6]', (t) =>
   equality(t, ['é'], ['e\u0301'], ['E'], [''], ['😀'], ['1']));
 
-test('bytes equal only the same bytes, and no string [1.7]', (t) =>
+test('bytes equal only the same bytes, and no string [1.12]', (t) =>
   equality(
     t,
     [new Uint8Array([0, 255]), Buffer.from([0, 255])],
@@ -254,7 +254,7 @@ test('values are stored as written: their kind, the sign of zero, and NaN in one
   t.deepEqual(Buffer.from(found[0]?.tuple ?? []), Buffer.from(tuple('y', Number.NaN)));
 });
 
-test('a safe integer is stored as an int, any other number as a float, and float and bigint set the kind [1.16]', async (t) => {
+test('a safe integer is stored as an int, any other number as a float, and float and bigint set the kind [1.13]', async (t) => {
   const { space } = await startHouse(t);
   const kinds: [Writable, 'int' | 'float'][] = [
     [5, 'int'],
@@ -274,7 +274,7 @@ test('a safe integer is stored as an int, any other number as a float, and float
   }
 });
 
-test('each matcher for ints reads the type that it promises [1.17]', async (t) => {
+test('each matcher for ints reads the type that it promises [1.13]', async (t) => {
   const { space } = await startHouse(t);
   const edge = BigInt(Number.MAX_SAFE_INTEGER);
   await space.writeMany([edge, -edge, edge + 1n, -edge - 1n].map((int, at) => ['i', at, int]));
@@ -290,7 +290,7 @@ test('each matcher for ints reads the type that it promises [1.17]', async (t) =
   t.deepEqual(anything, [Number(edge), -Number(edge), edge + 1n, -edge - 1n]);
 });
 
-test("records can have keys like those of an object's prototype [1.18]", async (t) => {
+test("records can have keys like those of an object's prototype [4.18]", async (t) => {
   const { space } = await startHouse(t);
   const odd: Writable = JSON.parse(
     '{"__proto__": 1, "constructor": 2, "toString": 3, "then": 4, "toJSON": 5}',

@@ -66,7 +66,7 @@ test('a waiting call ends 100 ms before its gRPC deadline [3.21]', async (t) => 
   for (const { answer } of calls) t.deepEqual((await answer).found, []);
 });
 
-test('waiting reads and takes cause no log entries, pinned or not [3.23]', async (t) => {
+test('waiting reads and takes cause no log entries, pinned or not [3.19]', async (t) => {
   const { node, bare, partitions } = await startHouse(t);
   const session = await BareSession.open(bare, 3_600);
   const ask = (of: Uint8Array) => ({ space: jobs, template: of });

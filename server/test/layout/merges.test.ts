@@ -1,4 +1,4 @@
-/** What programs see while partitions merge, over a real node (semantics 6.17 and 6.26). */
+/** What programs see while partitions merge, over a real node (semantics 6.17). */
 import { setTimeout as pause } from 'node:timers/promises';
 import { t as m, type Space, templateBytes } from '@tuplet/client';
 import { decodeTuple } from '@tuplet/proto';
@@ -106,7 +106,7 @@ test('a stream gets each event of a key in order through splits and merges, from
   }
 });
 
-test('the history has each job once, whether it has ended before or after a merge [6.26]', async (t) => {
+test('the history has each job once, whether it has ended before or after a merge [6.6]', async (t) => {
   const { client, space, node, split, mergeAll } = await start(t);
   await client.admin.setSpaceQuotas('jobs', { keepDone: '30d' });
   await split('user');
@@ -131,7 +131,7 @@ test('a tag can change its key when its partitions have merged [6.19]', async (t
   for (const id of numbers(10)) t.is((await space.get('user', `name ${id}`))?.[1], id);
 });
 
-test('idle partitions merge by themselves, and their numbers are used again [6.26]', async (t) => {
+test('idle partitions merge by themselves, and their numbers are used again [6.6]', async (t) => {
   const { client, space, node, split, partitionCount } = await start(t);
   await split('user');
   await putUsers(space, 0);
@@ -144,7 +144,7 @@ test('idle partitions merge by themselves, and their numbers are used again [6.2
   t.is(await space.sum(['user', m.int, m.int, m.any], 2), 10);
 });
 
-test('spaces that split and are dropped leave no partition behind [6.26]', async (t) => {
+test('spaces that split and are dropped leave no partition behind [6.6]', async (t) => {
   const { client, node, partitionCount } = await start(t, { needsOneNode: 'it takes long' });
   // After 300 rounds, the cluster must have used partition numbers again.
   for (const round of numbers(isFull ? 300 : 30)) {

@@ -69,7 +69,7 @@ test('which tags are together is fixed when a space is created [6.1, 6.13]', asy
   });
 });
 
-test('equal tags share a slot, whatever their kind and the other fields are [6.2, 6.4]', async (t) => {
+test('equal tags share a slot, whatever their kind and the other fields are [6.1]', async (t) => {
   const { space } = await startHouse(t);
   const routing = new Routing('jobs', []);
   const used = new Set<number>();
@@ -112,7 +112,7 @@ test('a cluster can begin with several partitions, and must start with the same 
   await small.close();
 });
 
-test('a call by id is rejected if its map is outdated, and a call by name needs no map [6.7]', async (t) => {
+test('a call by id is rejected if its map is outdated, and a call by name needs no map [6.12]', async (t) => {
   const { bare, client, space } = await startHouse(t);
   const described = await bare.call(admin.describeSpace, { name: jobs });
   const id = described.space?.id ?? 0;
@@ -135,7 +135,7 @@ async function isPinned(bare: House['bare'], space: string, of: Uint8Array): Pro
   return searches.length === 1;
 }
 
-test('a template is pinned by actual values for its tag and, after a split, its key, never by not, range or prefix [6.8, 6.9]', async (t) => {
+test('a template is pinned by actual values for its tag and, after a split, its key, never by not, range or prefix [6.8]', async (t) => {
   const { bare, client } = await startHouse(t);
   await client.admin.createSpace('s');
   await splitTag(client, 's', 'job');
@@ -164,7 +164,7 @@ test('a template is pinned by actual values for its tag and, after a split, its 
     t.is(await isPinned(bare, name, template(...fields)), wanted, JSON.stringify([name, fields]));
 });
 
-test('an unpinned template finds its tuple in any partition [6.10]', async (t) => {
+test('an unpinned template finds its tuple in any partition [6.11]', async (t) => {
   const { client, space } = await startHouse(t);
   await client.admin.createSpace('s');
   await splitTag(client, 's', 'job');

@@ -1,4 +1,4 @@
-/** What programs see while partitions split, over a real node (semantics 6.17 to 6.21). */
+/** What programs see while partitions split, over a real node (semantics 6.17 to 6.19). */
 
 import { t as m, type Space, templateBytes } from '@tuplet/client';
 import { encodeTuple, encodeValue, idBase, partitionOfId } from '@tuplet/proto';
@@ -372,7 +372,7 @@ test('a tag that cannot split is named with the cure [6.18]', async (t) => {
   );
 });
 
-test('a split by bytes divides a few large tuples, and not many small ones [6.20]', async (t) => {
+test('a split by bytes divides a few large tuples, and not many small ones [6.6]', async (t) => {
   const house = await start(t);
   for (const tag of ['small', 'large']) await house.space.define(tag, { key: 1 });
   for (const at of numbers(20)) {

@@ -36,7 +36,7 @@ async function serve(t: ExecutionContext, firstArguments: readonly string[] = []
   return { server, spilled, url: `tuplet://${server.address}` };
 }
 
-test('templates, changes and events see the whole content of tuples in files [4.30]', async (t) => {
+test('templates, changes and events see the whole content of tuples in files [4.1]', async (t) => {
   const { url, spilled } = await serve(t);
   await using client = await connect(url);
   const space = client.space('default');

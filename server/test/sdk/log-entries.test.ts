@@ -39,7 +39,7 @@ async function waiters({ admin }: Client): Promise<number> {
   return partitions.reduce((sum, partition) => sum + partition.waiters, 0);
 }
 
-test('a program that connects, writes a tuple and closes costs one log entry [4.29]', async (t) => {
+test('a program that connects, writes a tuple and closes costs one log entry [4.16]', async (t) => {
   t.deepEqual(await costOf(t, (space) => space.write(['job', 1])), { call: 1, all: 1 });
 });
 
@@ -47,12 +47,12 @@ for (const [name, template, partitions] of [
   ['by tag', ['job', m.int], 1],
   ['of any tuple', [m.string, m.int], 16],
 ] as const) {
-  test(`the first take ${name} costs up to three log entries, and the end of its session three [4.6]`, async (t) => {
+  test(`the first take ${name} costs up to three log entries, and the end of its session three [4.5]`, async (t) => {
     const { call, all } = await costOf(t, (space) => space.take(template), [['job', 1]]);
     t.true(call <= 3 && all <= 6, `${call} and ${all}`);
   });
 
-  test(`a first take ${name} that waits costs one log entry until it gets a tuple [3.23]`, async (t) => {
+  test(`a first take ${name} that waits costs one log entry until it gets a tuple [3.19]`, async (t) => {
     const { call, all } = await costOf(t, async (space, other) => {
       const [before, others] = [await entries(other), await waiters(other)];
       const taken = space.take(template, { waitMs: 60_000 });

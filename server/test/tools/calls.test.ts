@@ -164,7 +164,7 @@ test('the worker of a claimed tuple is named', async (t) => {
   t.like(shown, [{ worker: 'worker-7', state: 'claimed', id: metaOf(claim.tuple)?.id }]);
 });
 
-test('pausing and resuming a schedule do not undo a change of another client [11.6]', async (t) => {
+test('pausing and resuming a schedule do not undo a change of another client [11.1]', async (t) => {
   const { space: jobs } = await startHouse(t);
   await jobs.schedules.set('sales', '0 9 * * 1', ['report', 'old']);
   const [outdated] = (await jobs.schedules.list()) as [Schedule];

@@ -364,7 +364,7 @@ test('events of a closed channel are ignored', (t) => {
   t.is(write.told.kind, 'waiting');
 });
 
-test('K2: a receipt is sent with the next batch and repeated until it is confirmed [4.19]', (t) => {
+test('K2: a receipt is sent with the next batch and repeated until it is confirmed [4.18]', (t) => {
   const world = makeWorld();
   const id = world.put('a', 1);
   world.server.instead = (call) => (call.name === 'acknowledge' ? true : undefined);
@@ -386,7 +386,7 @@ test('K2: a receipt is sent with the next batch and repeated until it is confirm
   t.is(world.engine.underWay, 0);
 });
 
-test('K2: a claimed tuple needs no receipt if its claim ends soon [4.19]', (t) => {
+test('K2: a claimed tuple needs no receipt if its claim ends soon [4.18]', (t) => {
   const world = makeWorld();
   const ended = world.put('a', 1);
   const lasting = world.put('b', 1);
@@ -399,7 +399,7 @@ test('K2: a claimed tuple needs no receipt if its claim ends soon [4.19]', (t) =
   t.is(world.engine.underWay, 0);
 });
 
-test('K2: a closing client does not wait to acknowledge its claims [4.19]', (t) => {
+test('K2: a closing client does not wait to acknowledge its claims [4.18]', (t) => {
   const world = makeWorld();
   const id = world.put('a', 1);
   world.run(asking('claim', 'a'));
@@ -441,7 +441,7 @@ test('K2: a receipt is resent after a reconnect', (t) => {
   t.deepEqual(world.server.received, [id]);
 });
 
-test('K2: the low watermark does not pass a take whose receipt is unconfirmed [4.19]', (t) => {
+test('K2: the low watermark does not pass a take whose receipt is unconfirmed [4.18]', (t) => {
   const world = makeWorld();
   world.put('a', 1);
   world.server.instead = (call) => (call.name === 'acknowledge' ? true : undefined);
@@ -511,7 +511,7 @@ test('a resent call waits only for the rest of its wait time', (t) => {
   t.is(take.told.kind, 'nothing');
 });
 
-test('a tuple in an unreadable answer is not acknowledged and is given back [1.18]', (t) => {
+test('a tuple in an unreadable answer is not acknowledged and is given back [4.18]', (t) => {
   const world = makeWorld();
   const id = world.put('a', 1);
   const take = asking('take', 'a');

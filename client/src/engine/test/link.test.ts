@@ -59,7 +59,7 @@ test('a damaged message fails the calls of its connection, which closes', (t) =>
   t.is(later.told.kind, 'written');
 });
 
-test('a reply with an unknown value fails only its own call [1.18]', (t) => {
+test('a reply with an unknown value fails only its own call [4.18]', (t) => {
   const { world, writes, replies } = unanswered(1);
   const read = world.run(asking('read', 'none'));
   // Field 7 of a StoredTuple is its state.

@@ -101,7 +101,7 @@ function makeWritingWorld(): World {
   return makeWorld({}, 1, { requestId });
 }
 
-test('the first 16 writes of a client need no session, but a take does [4.29]', (t) => {
+test('the first 16 writes of a client need no session, but a take does [4.16]', (t) => {
   const world = makeWritingWorld();
   for (let at = 1; at <= 16; at += 1) world.run(writing(['a', at]));
   t.is(world.server.tuples.size, 16);
@@ -129,7 +129,7 @@ test('a client that only wrote closes without another message', (t) => {
   );
 });
 
-test('a write without a session that got no answer is written once, and not resent after 100 s [4.29]', (t) => {
+test('a write without a session that got no answer is written once, and not resent after 100 s [4.16]', (t) => {
   for (const [forMs, isWritten] of [
     [90_000, true],
     [105_000, false],
@@ -147,7 +147,7 @@ test('a write without a session that got no answer is written once, and not rese
   }
 });
 
-test('a write without a session is resent if it was rejected for a long time before [4.29]', (t) => {
+test('a write without a session is resent if it was rejected for a long time before [4.16]', (t) => {
   const world = makeWritingWorld();
   world.server.instead = ({ callId }) => reply(callId, 2, status(14, 'NO_LEADER'));
   const write = world.run(writing(['a', 1], 60_000));

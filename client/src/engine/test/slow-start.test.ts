@@ -16,7 +16,7 @@ function lastStream(bytes: number, error: TupletError, afterMs = 1): number | un
   return undefined;
 }
 
-test('only a large request is given up, and not because of an outage or a timeout [10.17]', (t) => {
+test('only a large request is given up, and not because of an outage or a timeout [10.1]', (t) => {
   t.is(lastStream(100_000, reset), 6);
   t.is(lastStream(1_000, reset), undefined);
   t.is(lastStream(100_000, errorFor('OUTCOME_UNKNOWN', 'no quorum')), undefined);
@@ -32,7 +32,7 @@ test('a request without an answer delays the others for at most 2 s', (t) => {
   t.true(slowStart.admit(request(10), 2_000));
 });
 
-test('an unreachable server between two streams does not end the pacing [10.17]', (t) => {
+test('an unreachable server between two streams does not end the pacing [10.1]', (t) => {
   const slowStart = new SlowStart();
   slowStart.admit(request(100_000), 0);
   for (const _ of ['broken', 'unreachable']) slowStart.restart();

@@ -42,6 +42,6 @@ async function callsOfClaim(space: Space): Promise<void> {
   await claim.transact('hold', () => new Map());
 }
 
-test('the results of a transaction and of a claim have the types of their templates [1.17]', (tt) => {
+test('the results of a transaction and of a claim have the types of their templates [1.13]', (tt) => {
   for (const each of [callsOfTransaction, callsOfClaim]) tt.is(typeof each, 'function');
 });

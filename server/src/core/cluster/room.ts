@@ -1,4 +1,4 @@
-/** Decides whether nodes have the memory and the disk space for more replicas (semantics 6.25). */
+/** Decides whether nodes have the memory and the disk space for more replicas (thresholds.md). */
 import type { GroupId, NodeId } from '../../base/ids.ts';
 import type { NodeHealth, ReplicaSize } from '../../schema/gen/coordination.ts';
 import type { GroupPlacement, NodeRecord } from '../../schema/gen/map.ts';

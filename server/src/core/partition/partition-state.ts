@@ -304,7 +304,7 @@ export class PartitionState implements PartitionParts {
     return { tuples, bytes: bytes + details + this.definitions.takeBytesIn(space) };
   }
 
-  /** Approximate memory that counts towards the budget of a space, in bytes (semantics 10.13). */
+  /** Approximate memory that counts towards the budget of a space, in bytes (thresholds.md). */
   heldFor(space: SpaceId): number {
     return this.sessions.heldFor(space) + this.jobs.heldFor(space) + this.waits.heldFor(space);
   }

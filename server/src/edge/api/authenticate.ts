@@ -192,7 +192,7 @@ class GuardedCall extends ServerInterceptingCall {
     const rejection = account.rejection(use, this.#isDuplex ? 'normal' : 'high');
     if (rejection !== undefined || http2Stream(this.#call).destroyed) return rejection;
     this.#meter = new StreamMeter(account, use, this.#call, metadata);
-    // Without a reason, an SDK would suspect a proxy, and give up a large request (semantics 10.17).
+    // Without a reason, an SDK would suspect a proxy, and give up a large request (thresholds.md).
     this.#meter.onFull = ({ message }) =>
       this.#end(listener, grpcStatusOf({ reason: 'OUTCOME_UNKNOWN', message }));
     return undefined;

@@ -198,7 +198,7 @@ export class Exchange {
     if (this.#open.size === 0 || this.#gone) return false;
     this.#lose();
     // The calls may have taken effect, so the error must not claim the opposite. With
-    // CONNECTION_LOST, an SDK would suspect its largest call (semantics 10.17).
+    // CONNECTION_LOST, an SDK would suspect its largest call (thresholds.md).
     const message = 'this node has lost quorum; try another node';
     this.#stream.emit('error', grpcErrorOf({ reason: 'OUTCOME_UNKNOWN', message }));
     return true;

@@ -299,7 +299,7 @@ export class WorkStream {
     this.#account(bytes);
   }
 
-  /** Semantics 10.14: throws RejectedError if this stream holds much in an account that is overdrawn. */
+  /** Throws RejectedError if this stream holds much in an account that is overdrawn. */
   #checkRoom(use: Use, bytes: number): void {
     if (bytes <= smallBytesMax) return;
     const rejection = this.#stream.caller?.owner?.account.rejection(use, 'high');

@@ -36,7 +36,7 @@ const notifyChecksMax = 1_000;
 const otherSpaceChecks = 1 / 8;
 /**
  * Maximum number of events between two cursors of a notify stream, unless a single revision has
- * more (semantics 8.6).
+ * more (semantics 8.7).
  */
 const cursorEventsMax = 1_000;
 /**

@@ -1,6 +1,6 @@
 /**
  * Counts the memory that a node holds for the calls of one user, and shares the event loop among users
- * (semantics 10.14). What the user stores counts towards the budget of its space (`space-budgets.ts`).
+ * (thresholds.md). What the user stores counts towards the budget of its space (`space-budgets.ts`).
  */
 import type { TimeSlices } from '../../base/time-slices.ts';
 import type { Failure } from './failure.ts';

@@ -17,7 +17,7 @@ const pingsPerLease = 4;
 const pingMsMax = 2_500;
 /**
  * Jobs of this size are followed by a ping, in bytes, because their receipts wait for the pong. With
- * `jobBytes`, a session stays far below its limits for takes and bytes without a receipt (semantics 4.17).
+ * `jobBytes`, a session stays far below its limits for takes and bytes without a receipt (thresholds.md).
  */
 const unconfirmedBytesMax = 4_194_304;
 const jobBytes = 4_096;

@@ -1,4 +1,4 @@
-/** Cases behind an nginx that is not set up for long streams (semantics 10.17). */
+/** Cases behind an nginx that is not set up for long streams (thresholds.md). */
 import { t as m } from '@tuplet/client';
 import type { ExecutionContext } from 'ava';
 import { done, type Features, type Fixture, job, numberedJobs, template } from '../fixture.ts';

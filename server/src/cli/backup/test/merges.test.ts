@@ -103,7 +103,7 @@ function fromFolder(t: ExecutionContext, folder: string): Read {
   return (reader) => readFolder(folder, (loss) => t.fail(loss), reader);
 }
 
-test.serial('a backup has a partition whose number was used before [6.26]', async (t) => {
+test.serial('a backup has a partition whose number was used before [6.6]', async (t) => {
   const shop = await Shop.start(t);
   await shop.split();
   const ids = await shop.fill();
@@ -120,7 +120,7 @@ test.serial('a backup has a partition whose number was used before [6.26]', asyn
 
 for (const change of ['split', 'mergeAll'] as const)
   test.serial(
-    `a backup has the layout of its instant, in spite of a later ${change} [6.26]`,
+    `a backup has the layout of its instant, in spite of a later ${change} [6.6]`,
     async (t) => {
       const shop = await Shop.start(t);
       await shop.split();
@@ -139,7 +139,7 @@ for (const change of ['split', 'mergeAll'] as const)
     },
   );
 
-test.serial('a folder has a merge that its map does not have yet [6.26]', async (t) => {
+test.serial('a folder has a merge that its map does not have yet [6.6]', async (t) => {
   const shop = await Shop.start(t);
   await shop.split();
   const ids = await shop.fill();
@@ -154,7 +154,7 @@ test.serial('a folder has a merge that its map does not have yet [6.26]', async 
 });
 
 test.serial(
-  'a folder has the history of a closed partition whose parent was removed [6.26]',
+  'a folder has the history of a closed partition whose parent was removed [6.6]',
   async (t) => {
     const shop = await Shop.start(t);
     const { map } = shop.node;

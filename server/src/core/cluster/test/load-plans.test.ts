@@ -57,7 +57,7 @@ function grown(nodes: number, loads: ReadonlyMap<PartitionId, PartitionLoad>) {
   };
 }
 
-test('busy partitions and large ones each spread over all nodes, however many others there are [6.21]', (t) => {
+test('busy partitions and large ones each spread over all nodes, however many others there are [6.6]', (t) => {
   const { held, led } = grown(
     6,
     loadsOf(...times(6, { workPerS: 1_000 }), ...times(4, { bytes: 100 * mib }), ...times(16, {})),
@@ -67,11 +67,11 @@ test('busy partitions and large ones each spread over all nodes, however many ot
   t.deepEqual(led(), times(6, 1_000));
 });
 
-test('each of nine nodes leads one of nine busy partitions, although some share none [6.21]', (t) => {
+test('each of nine nodes leads one of nine busy partitions, although some share none [6.6]', (t) => {
   t.deepEqual(grown(9, loadsOf(...times(9, { workPerS: 1_000 }))).led(), times(9, 1_000));
 });
 
-test('a balanced cluster comes to rest although its measurements vary by 8% [6.21]', (t) => {
+test('a balanced cluster comes to rest although its measurements vary by 8% [6.6]', (t) => {
   const works = [...times(6, 1_000), ...times(6, 500)];
   const { cluster, leaders } = grown(9, loadsOf(...works.map((workPerS) => ({ workPerS }))));
   const random = new Prng(1, 'noise');
@@ -123,7 +123,7 @@ function wishes(
   );
 }
 
-test('a busy partition splits until each node can lead an equal part, and no further [6.20]', (t) => {
+test('a busy partition splits until each node can lead an equal part, and no further [6.6]', (t) => {
   const busy = { busyShare: 0.65 };
   t.deepEqual(wishes(5, busy, { workPerS: 3_000 }), ['1 40% busy useful']);
   t.deepEqual(wishes(4, busy, { workPerS: 2_100 }, { workPerS: 900 }), [
@@ -136,7 +136,7 @@ test('a busy partition splits until each node can lead an equal part, and no fur
   t.is(wishes(9, busy, ...times(6, { workPerS: 1_000 }))[0], '1 33% busy useful');
 });
 
-test('splits for load end at eight for each node, so that a new node always allows more [6.20]', (t) => {
+test('splits for load end at eight for each node, so that a new node always allows more [6.6]', (t) => {
   const isBlocked = (nodes: number): boolean => {
     const { map, alive } = new PlannedCluster(times(nodes, ''), 1, 3);
     const use = { busyShare: 1, memoryUsedBytes: 0, memoryLimitBytes: 0 };
@@ -147,7 +147,7 @@ test('splits for load end at eight for each node, so that a new node always allo
   t.deepEqual([isBlocked(3), isBlocked(4)], [true, false]);
 });
 
-test('a busy partition does not split if each node has all data, or none has room [6.20]', (t) => {
+test('a busy partition does not split if each node has all data, or none has room [6.6]', (t) => {
   t.deepEqual(wishes(3, { busyShare: 0.65 }, { workPerS: 3_000 }), ['1 33% busy']);
   const { map, alive } = new PlannedCluster(times(4, ''), 1, 3);
   const use = { busyShare: 1, memoryUsedBytes: 0, memoryLimitBytes: 0 };
@@ -155,15 +155,15 @@ test('a busy partition does not split if each node has all data, or none has roo
   t.like(splitCandidates(map, loadsOf({ workPerS: 3_000 }), uses), [{ isUseful: false }]);
 });
 
-test('starved nodes find out whether a partition can split, although it does little [6.20]', (t) => {
+test('starved nodes find out whether a partition can split, although it does little [6.6]', (t) => {
   t.deepEqual(wishes(4, { busyShare: 0.75 }, { workPerS: 100 }), ['1 50% busy urgent']);
 });
 
-test('a single overloaded node does not split, but finds out whether more nodes would help [6.20]', (t) => {
+test('a single overloaded node does not split, but finds out whether more nodes would help [6.6]', (t) => {
   t.deepEqual(wishes(1, { busyShare: 0.95 }, { workPerS: 3_000 }), ['1 20% busy urgent']);
 });
 
-test('a large partition splits, sooner with little memory or with nodes that could share it [6.20]', (t) => {
+test('a large partition splits, sooner with little memory or with nodes that could share it [6.6]', (t) => {
   t.deepEqual(wishes(1, {}, { bytes: 300 * mib }), ['1 50% large useful']);
   t.deepEqual(wishes(3, {}, { bytes: 100 * mib }), []);
   t.deepEqual(wishes(5, {}, { bytes: 100 * mib }), ['1 50% large useful']);

@@ -20,7 +20,7 @@ class Changing extends ChangingCluster {
   }
 }
 
-test('a merge undoes only a split whose tuples the parent would then have [6.26]', (t) => {
+test('a merge undoes only a split whose tuples the parent would then have [6.6]', (t) => {
   const cluster = new Changing();
   const upper = cluster.split(1, 3_000);
   const middle = cluster.split(1, 2_000);
@@ -33,7 +33,7 @@ test('a merge undoes only a split whose tuples the parent would then have [6.26]
   t.deepEqual(cluster.map.lineage.partitions, [1]);
 });
 
-test('a number is free only when its closed partition is removed, and then has new replicas [6.26]', (t) => {
+test('a number is free only when its closed partition is removed, and then has new replicas [6.6]', (t) => {
   const cluster = new Changing();
   const { map } = cluster;
   const replicasOf = (partition: PartitionId): number[] =>
@@ -58,7 +58,7 @@ test('an id from before a merge can be in any partition, and a newer one only in
   t.deepEqual([holders(150), holders(350)], [[1, 2], [2]]);
 });
 
-test('a child merges only if it is small, cold and not new [6.26]', (t) => {
+test('a child merges only if it is small, cold and not new [6.6]', (t) => {
   const cluster = new Changing();
   cluster.split(1, 3_000);
   t.deepEqual(cluster.due(60_000), [2]);
@@ -67,7 +67,7 @@ test('a child merges only if it is small, cold and not new [6.26]', (t) => {
   t.deepEqual(cluster.due(60_000, { workPerS: 100 }), []);
 });
 
-test('a child that gets little done because its nodes are starved is not cold [6.26]', (t) => {
+test('a child that gets little done because its nodes are starved is not cold [6.6]', (t) => {
   const cluster = new Changing();
   cluster.split(1, 3_000);
   t.deepEqual(cluster.due(60_000, { workPerS: 30 }, 0.2), [2]);
@@ -75,7 +75,7 @@ test('a child that gets little done because its nodes are starved is not cold [6
   t.deepEqual(cluster.due(60_000, { workPerS: 0 }, 1), [2]);
 });
 
-test('a split by hand stays for an hour [6.26]', (t) => {
+test('a split by hand stays for an hour [6.6]', (t) => {
   const cluster = new Changing();
   cluster.split(1, 3_000, 'by hand');
   t.deepEqual([cluster.due(hourMs - 1), cluster.due(hourMs)], [[], [2]]);

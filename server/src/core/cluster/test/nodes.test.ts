@@ -36,7 +36,7 @@ function remove(cluster: PlannedCluster, node: NodeId): void {
 
 const oneMore = { kind: 'add-node', key: 'f'.repeat(32), ...descriptionOf(0) } as const;
 
-test('a cluster can replace its nodes a thousand times, and its map stops growing [6.24]', (t) => {
+test('a cluster can replace its nodes a thousand times, and its map stops growing [6.22]', (t) => {
   const cluster = new PlannedCluster(['', '', ''], 2, 3);
   // Node 1 stays, so the map must skip it when it forgets a node.
   for (let oldest = 2; oldest < 1_002; oldest += 1) {

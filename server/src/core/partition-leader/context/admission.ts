@@ -47,7 +47,7 @@ export const answerTooLarge: BusyRejection = {
 };
 
 /**
- * Semantics 6.7: rejects calls that were sent with an outdated map. Their space was dropped, and a
+ * Semantics 6.12: rejects calls that were sent with an outdated map. Their space was dropped, and a
  * new space may have its name.
  */
 export const spaceDropped: BusyRejection = {
@@ -178,14 +178,13 @@ export function rejectionOfTake(
   if (behind !== undefined) return behind;
   const mismatch = rejectionOfFields(context, query);
   if (mismatch !== undefined) return mismatch;
-  // Semantics 4.17.
   const claims = query.claim === undefined ? 0 : state.jobs.claimsOf(operation.session);
   if (claims < limits.sessionClaimsMax) return sessionBusy(context, operation);
   const message = `the session has ${claims} claims in this partition, limit ${limits.sessionClaimsMax}`;
   return { kind: 'rejected', reason: 'SESSION_BUSY', message };
 }
 
-/** Semantics 4.17: returns why a session cannot start another operation here, or undefined. */
+/** thresholds.md: returns why a session cannot start another operation here, or undefined. */
 function sessionBusy(
   { state, limits }: LeaderContext,
   { session, lowWatermark }: SessionOperation,

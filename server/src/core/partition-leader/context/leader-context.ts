@@ -22,7 +22,7 @@ import { OpenReads } from './open-reads.ts';
 import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
 import { Budgets } from './space-budgets.ts';
 
-/** How long a log entry that can wait is held back for another one, in ms (semantics 4.19). */
+/** How long a log entry that can wait is held back for another one, in ms (thresholds.md). */
 const proposalWaitMs = 100;
 /** Maximum number of log entries that a leader holds back. */
 const waitingProposalsMax = 16;

@@ -1,5 +1,5 @@
 /**
- * Limits the memory that a node holds for a space besides its tuples (semantics 10.13). Only leaders
+ * Limits the memory that a node holds for a space besides its tuples (thresholds.md). Only leaders
  * decide with these numbers, so replicas need not agree on them. See decision 0008.
  */
 

@@ -170,7 +170,7 @@ test('concurrent sends of one request id all get the first outcome [4.16]', (t) 
   t.deepEqual(decodeTuple(group.state.tuples.bytesOf(row)), ['lock', 1, 4]);
 });
 
-test('a full disk rejects new data before it is logged [10.2]', (t) => {
+test('a full disk rejects new data before it is logged [10.1]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   const send = (sequence: number): void =>
@@ -194,7 +194,7 @@ test('a full disk rejects new data before it is logged [10.2]', (t) => {
   t.deepEqual(results(group), ['cancelled']);
 });
 
-test('without free memory, writes are rejected and takes continue [10.2]', (t) => {
+test('without free memory, writes are rejected and takes continue [10.1]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   put(group, newTuple('job', 1));
@@ -209,7 +209,7 @@ test('without free memory, writes are rejected and takes continue [10.2]', (t) =
   t.is(group.take('result').length, 1);
 });
 
-test('a write to a dropped space is rejected: the caller has an old map [6.7]', (t) => {
+test('a write to a dropped space is rejected: the caller has an old map [6.12]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   const send = (sequence: number): void =>
@@ -225,7 +225,7 @@ test('a write to a dropped space is rejected: the caller has an old map [6.7]', 
   t.is(group.pending.length, 0);
 });
 
-test("a write after its space's drop in the log is rejected, even if the node's map is older [6.7]", (t) => {
+test("a write after its space's drop in the log is rejected, even if the node's map is older [6.12]", (t) => {
   const group = newGroup();
   const session = withSession(group);
   group.receive(2, { kind: 'drop-space', call: 1, space: testSpace });

@@ -223,7 +223,7 @@ test('E3: a receipt counts even if its own message raises the low watermark past
   t.deepEqual(d.events(), ['written a', 'taken a']);
 });
 
-test('§2: every entry of a session raises its low watermark, and unacknowledged tuples below it are given back [4.21]', (t) => {
+test('§2: every entry of a session raises its low watermark, and unacknowledged tuples below it are given back [4.20]', (t) => {
   const d = new Driver();
   d.know(away);
   d.know(other);
@@ -246,7 +246,7 @@ test('§2: every entry of a session raises its low watermark, and unacknowledged
   t.is(d.state.sessions.admit(op(away, 3)), 'closed');
 });
 
-test('S1: a home forgets a session only after its end, and never reuses its id [4.6]', (t) => {
+test('S1: a home forgets a session only after its end, and never reuses its id [4.5]', (t) => {
   const d = new Driver();
   const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: 'worker' });
   const session = idIn(1 as PartitionId, 1) as SessionId;
@@ -261,7 +261,7 @@ test('S1: a home forgets a session only after its end, and never reuses its id [
   t.like(next, { kind: 'session-opened', session: idIn(1 as PartitionId, 2) as SessionId });
 });
 
-test('S1, S3: an ended session cannot become known again while its mark exists [4.7]', (t) => {
+test('S1, S3: an ended session cannot become known again while its mark exists [4.5]', (t) => {
   const d = new Driver({ endedMarkMs: 600_000 });
   d.end(away);
   t.deepEqual(d.do({ kind: 'know', session: away }), { kind: 'session', open: false });
@@ -272,7 +272,7 @@ test('S1, S3: an ended session cannot become known again while its mark exists [
   t.is(d.state.sessions.state(away), 'unknown');
 });
 
-test('S3: a session leaves a mark at its home, which stays when the home forgets it [4.7]', (t) => {
+test('S3: a session leaves a mark at its home, which stays when the home forgets it [4.5]', (t) => {
   const d = new Driver();
   const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
   const session = opened.kind === 'session-opened' ? opened.session : away;
@@ -335,7 +335,7 @@ test('E4: each entry gives back a batch, and the rest stays reserved until GIVE-
   t.is(d.events().length, length);
 });
 
-test('a raised low watermark gives back one batch per entry, whatever else the entry does [4.21]', (t) => {
+test('a raised low watermark gives back one batch per entry, whatever else the entry does [4.20]', (t) => {
   const d = new Driver({ batchTuplesMax: 2 });
   d.know(away);
   const ids = ['a', 'b', 'c', 'd'].map((text) => d.write(text)) as TupleId[];
@@ -530,7 +530,7 @@ test('a batch of a dropped space is limited in work, but has at least one tuple'
   t.deepEqual(d.ready(), ['ef']);
 });
 
-test('the results and tuples of a session are counted until its low watermark passes them [4.17]', (t) => {
+test('the results and tuples of a session are counted until its low watermark passes them [4.11]', (t) => {
   const d = new Driver();
   d.know(away);
   const id = d.write('twelve bytes');

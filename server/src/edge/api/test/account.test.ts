@@ -76,7 +76,7 @@ const hoards = [
 
 for (const name of hoards)
   test.serial(
-    `${name} fill the account of their user until it disconnects, and no other [10.14]`,
+    `${name} fill the account of their user until it disconnects, and no other [10.10]`,
     async (t) => {
       const node = await limitedNode(t);
       const other = await bareClient(t, node, 'other');
@@ -94,7 +94,7 @@ for (const name of hoards)
     },
   );
 
-test.serial('an account grows with the quota, and its error names the fix [10.14]', async (t) => {
+test.serial('an account grows with the quota, and its error names the fix [10.10]', async (t) => {
   const node = await limitedNode(t);
   const client = await bareClient(t, node, 'patient');
   const wait = { seconds: 3_600, nanos: 0 };
@@ -117,7 +117,7 @@ test.serial('an account grows with the quota, and its error names the fix [10.14
   await t.notThrowsAsync(client.call(methods.read, shortly));
 });
 
-test.serial('a small account has room for few calls that cause much work [10.14]', async (t) => {
+test.serial('a small account has room for few calls that cause much work [10.10]', async (t) => {
   const client = await bareClient(t, await limitedNode(t), 'busy');
   const change = { kind: 'cancel', value: {} } as const;
   for (const request of [
@@ -138,7 +138,7 @@ test.serial('a small account has room for few calls that cause much work [10.14]
 });
 
 test.serial(
-  'a user with the smallest account can move many tuples of 3 MiB at once [10.14]',
+  'a user with the smallest account can move many tuples of 3 MiB at once [10.10]',
   async (t) => {
     const node = await startSecured(t);
     await node.admin.admin.createSpace('large', { maxBytes: 16e6, tupleBytesMax: 3 * mebibyte });
@@ -153,7 +153,7 @@ test.serial(
 );
 
 test.serial(
-  'workers with large results keep their sessions, and run no job twice [10.14]',
+  'workers with large results keep their sessions, and run no job twice [10.10]',
   async (t) => {
     const node = await startSecured(t);
     await node.admin.admin.createSpace('large', { maxBytes: 16e6 });
@@ -175,7 +175,7 @@ test.serial(
 );
 
 test.serial(
-  'unread events and reflection leave the other calls of a user alone [10.14]',
+  'unread events and reflection leave the other calls of a user alone [10.10]',
   async (t) => {
     const node = await limitedNode(t);
     const token = await node.user('slow', rights, space);
@@ -199,7 +199,7 @@ test.serial('a request with too many fields is rejected while it is decoded', as
   t.regex(message, /at most 131072 fields/);
 });
 
-test.serial('a compressed request counts with its real size while it waits [10.14]', async (t) => {
+test.serial('a compressed request counts with its real size while it waits [10.10]', async (t) => {
   const node = await limitedNode(t);
   const token = await node.user('thrifty', rights, space);
   const bare = new BareClient(node.address, token);
@@ -215,7 +215,7 @@ test.serial('a compressed request counts with its real size while it waits [10.1
 });
 
 test.serial(
-  'workers that read nothing get no more jobs than fit into their account [10.14]',
+  'workers that read nothing get no more jobs than fit into their account [10.10]',
   async (t) => {
     const node = await limitedNode(t);
     const token = await node.user('deaf', rights, space);
@@ -236,7 +236,7 @@ test.serial(
   },
 );
 
-test.serial('a worker can resume while waiting calls fill its account [10.14, 14.3]', async (t) => {
+test.serial('a worker can resume while waiting calls fill its account [10.10, 14.3]', async (t) => {
   const node = await limitedNode(t);
   const token = await node.user('waiter', rights, space);
   await node.admin.space(space).write(['job']);

@@ -4,7 +4,7 @@ import test from 'ava';
 import { hostClock } from '../../../node/system/clock.ts';
 import { ClientPort } from '../client-port.ts';
 
-test('a connection that the node has ended closes, even if the client keeps it open [10.14]', async (t) => {
+test('a connection that the node has ended closes, even if the client keeps it open [10.10]', async (t) => {
   const port = new ClientPort({
     tls: undefined,
     clock: { ...hostClock, after: (_, run) => hostClock.after(1, run) },

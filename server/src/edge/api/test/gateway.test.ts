@@ -170,7 +170,7 @@ test('put keeps the id and gives a new revision; an old check conflicts [15.3, 1
   t.like(failure, { reason: 'CONFLICT', grpcCode: GrpcCode.ABORTED });
 });
 
-test('increment returns the sum; an overflow changes nothing [3.11, 3.12]', async (t) => {
+test('increment returns the sum; an overflow changes nothing [3.11]', async (t) => {
   const { client } = await start(t);
   await client.call(methods.write, { space, items: [{ tuple: tuple('counter', 2n ** 63n - 2n) }] });
   const request = committing(space, adding(template('counter', any)));
@@ -243,7 +243,7 @@ test('the end of a session gives back the unacknowledged tuples [4.20]', async (
   t.is(failure.grpcCode, GrpcCode.FAILED_PRECONDITION);
 });
 
-test('a session can be kept alive and closed [4.10]', async (t) => {
+test('a session can be kept alive and closed [4.5]', async (t) => {
   const bench = await start(t);
   const { node, client } = bench;
   const lease = { seconds: 5, nanos: 0 };
@@ -368,7 +368,7 @@ const invalid: readonly (readonly [
 ];
 
 for (const [at, [reason, field, call]] of invalid.entries()) {
-  test(`INVALID_ARGUMENT names the field: ${reason} at ${field} (${at}) [10.3]`, async (t) => {
+  test(`INVALID_ARGUMENT names the field: ${reason} at ${field} (${at}) [1.21]`, async (t) => {
     const { client } = await start(t);
     const failure = await call(client);
     t.is(failure.reason, reason as typeof failure.reason);

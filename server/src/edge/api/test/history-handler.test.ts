@@ -22,7 +22,7 @@ class Call extends EventEmitter {
   }
 }
 
-test('a client has 4 searches at a time and a node 16, and a cancelled one counts until it has ended [13.8]', async (t) => {
+test('a client has 4 searches at a time and a node 16, and a cancelled one counts until it has ended [13.5]', async (t) => {
   const running: { request: PageRequest; end: (page: HistoryPage) => void }[] = [];
   const space = { id: 1, record: { name: 'shop', settings: { quotas: { keepDoneMs: 1_000 } } } };
   const handle = historyHandler({

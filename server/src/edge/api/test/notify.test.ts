@@ -131,7 +131,7 @@ test('the last event of a batch is marked, and no cursor is inside the batch [8.
   stream.stream.cancel();
 });
 
-test('cursors are sent at least every 1,000 events, and with heartbeats [8.6]', async (t) => {
+test('cursors are sent at least every 1,000 events, and with heartbeats [8.7]', async (t) => {
   const { node, client } = await start(t);
   const stream = client.notify({ space, from: fromNow });
   await stream.until(() => stream.cursors.length > 0);

@@ -45,7 +45,7 @@ test('a tuple for a take whose caller has disconnected is given back at once', a
   }
 });
 
-test('a tuple that was handed over when the connection broke is given back [4.21]', async (t) => {
+test('a tuple that was handed over when the connection broke is given back [4.20]', async (t) => {
   const bench = await start(t);
   const { node, client, connect } = bench;
   let back = 0;

@@ -42,7 +42,7 @@ test('a worker can neither resume nor end the session of another user [10.9]', a
   t.is(await worker.complete(job), undefined);
 });
 
-test('the messages of a worker leave its account when they are handled [10.14]', async (t) => {
+test('the messages of a worker leave its account when they are handled [10.10]', async (t) => {
   const { user } = await setUp(t);
   const worker = (await user('alice'))();
   const job = await worker.job();
@@ -52,7 +52,7 @@ test('the messages of a worker leave its account when they are handled [10.14]',
     t.is(await Promise.race([worker.settle(job, outcome), worker.ended]), 'CLAIM_LOST');
 });
 
-test('results that wait for room end their stream if they overdraw the account [10.14]', async (t) => {
+test('results that wait for room end their stream if they overdraw the account [10.10]', async (t) => {
   const { admin, space, user } = await setUp(t);
   await space.writeMany([1, 2, 3, 4].map((number) => ['job', number]));
   const start = await user('alice');

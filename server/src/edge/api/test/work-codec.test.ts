@@ -14,7 +14,7 @@ test('a worker can name as many jobs as it can have [14.3]', (t) => {
   t.is(start && decodeRunning(start).length, workerJobsMax);
 });
 
-test('a report without an id shares no memory with its message [10.14]', (t) => {
+test('a report without an id shares no memory with its message [10.10]', (t) => {
   const changes = [
     { kind: { kind: 'complete', value: { tupleId: 1, revision: 1 } } },
     { kind: { kind: 'write', value: { tuple: Uint8Array.of(7) } } },

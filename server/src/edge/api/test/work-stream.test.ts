@@ -68,7 +68,7 @@ function resume(sessions: readonly number[], slices?: object) {
 
 const many = Array.from({ length: 1_000 }, (_, at) => at + 1);
 
-test('a worker counts in its account from its start until its last call has ended [10.14]', (t) => {
+test('a worker counts in its account from its start until its last call has ended [10.10]', (t) => {
   const { seen, stream, calls, turns } = resume(many);
   t.true(seen.bytes > 1e6);
   stream.emit('cancelled');
@@ -81,7 +81,7 @@ test('a worker counts in its account from its start until its last call has ende
   t.is(seen.bytes, 0);
 });
 
-test('the sessions of a worker are renewed a few at a time [10.14]', (t) => {
+test('the sessions of a worker are renewed a few at a time [10.10]', (t) => {
   const { seen, turns } = resume(many);
   turns.shift()?.();
   t.true(seen.renewals < 100);
@@ -94,13 +94,13 @@ const reports = many.map((tupleId) => {
   return { id: 1, commit: { changes: [{ kind }] } };
 });
 
-test('open reports count in the account at once, also with an id [10.14]', (t) => {
+test('open reports count in the account at once, also with an id [10.10]', (t) => {
   const { seen, stream } = resume([]);
   stream.emit('data', WorkRequest.encode({ reports }));
   t.true(seen.bytes > 500_000);
 });
 
-test('a message waits undecoded while its user has used up the turn [10.14]', (t) => {
+test('a message waits undecoded while its user has used up the turn [10.10]', (t) => {
   const waiting: (() => void)[] = [];
   const { seen, stream } = resume([], { now: (run: () => void) => waiting.push(run) });
   waiting.shift()?.();
@@ -110,7 +110,7 @@ test('a message waits undecoded while its user has used up the turn [10.14]', (t
   t.like(seen, { commits: 1, isPaused: false });
 });
 
-test('a worker that names many jobs starts over several turns, and counts at once [10.14]', (t) => {
+test('a worker that names many jobs starts over several turns, and counts at once [10.10]', (t) => {
   const { seen, turns } = resume(Array.from({ length: 16_000 }, () => 1));
   t.true(seen.isPaused && seen.bytes > 16e6 && seen.renewals === 0);
   for (const run of turns) run();

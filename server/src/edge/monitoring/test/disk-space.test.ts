@@ -2,7 +2,7 @@ import { tmpdir } from 'node:os';
 import test from 'ava';
 import { DiskSpace } from '../disk-space.ts';
 
-test('replicas that arrived after the last measurement count as used disk space [6.25]', async (t) => {
+test('replicas that arrived after the last measurement count as used disk space [6.22]', async (t) => {
   let replicaBytes = 5_000;
   const disk = new DiskSpace(tmpdir(), () => replicaBytes);
   await disk.poll();

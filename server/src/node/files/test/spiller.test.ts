@@ -17,7 +17,7 @@ import {
   write,
 } from './testing-files.ts';
 
-test('large tuples leave the memory, and a start does not read them [4.30]', async (t) => {
+test('large tuples leave the memory, and a start does not read them [4.1]', async (t) => {
   const world = new HostWorld();
   const options = { ...small, hashesCuts: false };
   const host = await world.start(options);
@@ -68,7 +68,7 @@ test('reading a field from a file counts as work, so that a search pauses in tim
   await world.close(host);
 });
 
-test('disk space returns although one tuple of each file stays [4.30]', async (t) => {
+test('disk space returns although one tuple of each file stays [4.1]', async (t) => {
   const { world, host, router, ids } = await backlog(200);
   await remove(
     world,
@@ -128,7 +128,7 @@ test('a power cut at any change of a file loses no tuple [4.1]', async (t) => {
   }
 });
 
-test('a follower that catches up gets only the tuples that it lacks [4.30]', async (t) => {
+test('a follower that catches up gets only the tuples that it lacks [4.1]', async (t) => {
   const cluster = await HostCluster.start({
     partitions: 1,
     snapshotTailBytes: 4_000,
@@ -164,7 +164,7 @@ test('a follower that catches up gets only the tuples that it lacks [4.30]', asy
   t.deepEqual(cluster.fatal, []);
 });
 
-test('a tuple does not get the contents of a removed one, if its leader changes while that is spilled [4.30]', async (t) => {
+test('a tuple does not get the contents of a removed one, if its leader changes while that is spilled [4.1]', async (t) => {
   const cluster = await HostCluster.start({
     partitions: 1,
     spilling: { ...spilling, largeBytesMin: 1_024 },

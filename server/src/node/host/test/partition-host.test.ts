@@ -614,7 +614,7 @@ test('the tuples of a dropped space are removed from every partition, then the m
   await world.close(host);
 });
 
-test('a write to a dropped space is rejected, not silently lost [6.7]', async (t) => {
+test('a write to a dropped space is rejected, not silently lost [6.12]', async (t) => {
   const world = new HostWorld();
   const host = await world.start({ partitions: 2 });
   const router = world.router(host);

@@ -84,7 +84,7 @@ test('a take that is resent after a power cut gets the tuple of its first send (
   t.deepEqual(taken(second), first);
 });
 
-test('a session that expires gives back its handed-over tuples in all partitions (E4, S2) [4.7, 4.20]', async (t) => {
+test('a session that expires gives back its handed-over tuples in all partitions (E4, S2) [4.5, 4.20]', async (t) => {
   const world = new HostWorld();
   const host = await world.start({ partitions: 2 });
   const router = world.router(host);

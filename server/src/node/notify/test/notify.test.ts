@@ -194,7 +194,7 @@ test("a cursor beyond a partition's end is rejected at once [8.9]", (t) => {
   t.false(isFailure(repaired.begin({ cursor })));
 });
 
-test('a client resumes after more non-matching events than a partition keeps [8.6, 8.7]', (t) => {
+test('a client resumes after more non-matching events than a partition keeps [8.7]', (t) => {
   const bench = new Bench(2, 20_000);
   const wanted = { template: template('job', 1) };
   const stream = bench.begin(wanted) as NotifyStream;

@@ -1,4 +1,4 @@
-/** Rejects a drain, or a higher number of replicas, that would not fit (semantics 6.25). */
+/** Rejects a drain, or a higher number of replicas, that would not fit (thresholds.md). */
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { Room, type RoomReports, shortfallFix } from '../../../core/cluster/room.ts';
 import type { MapOutcome, MapProblem } from '../../../schema/gen/coordination.ts';

@@ -42,13 +42,13 @@ test('a large partition that cannot split is scanned only once a minute', async 
   t.deepEqual(await watchLarge(2 * gib), { asked: [0, 60], reported: [] });
 });
 
-test('it is reported every few seconds when memory gets short [6.20]', async (t) => {
+test('it is reported every few seconds when memory gets short [6.6]', async (t) => {
   const { asked, reported } = await watchLarge(8 * gib);
   t.deepEqual(reported.slice(0, 3), [0, 8, 16]);
   t.deepEqual(asked, reported);
 });
 
-test('a wall clock that jumps ahead does not undo a split early [6.26]', (t) => {
+test('a wall clock that jumps ahead does not undo a split early [6.6]', (t) => {
   const cluster = new ChangingCluster();
   const child = cluster.split(1, 2_000, 'by hand');
   const clock = new HandClock();

@@ -105,7 +105,7 @@ function setNode(node: number, state: NodeState = 'draining'): MapCommand {
 }
 
 for (const resource of ['memory', 'disk'] as const)
-  test(`a drain that does not fit into the ${resource} is rejected with the figures [6.25]`, async (t) => {
+  test(`a drain that does not fit into the ${resource} is rejected with the figures [6.22]`, async (t) => {
     const bench = new Bench([3, 2, 2]);
     bench.resource = resource;
     const error = await bench.ask(setNode(3));
@@ -116,7 +116,7 @@ for (const resource of ['memory', 'disk'] as const)
     t.deepEqual(bench.settle(), [2, 2, 2]);
   });
 
-test('of two drains that fit only alone, the second is rejected [6.25]', async (t) => {
+test('of two drains that fit only alone, the second is rejected [6.22]', async (t) => {
   const bench = new Bench([5, 5, 5]);
   const [first, second] = await Promise.all([bench.ask(setNode(3)), bench.ask(setNode(2))]);
   t.is(first, 'ok');
@@ -125,7 +125,7 @@ test('of two drains that fit only alone, the second is rejected [6.25]', async (
   t.regex(await bench.ask(setNode(2)), /^NO_ROOM/);
 });
 
-test('a drain that stops fitting waits with an alarm, and continues when there is room [6.25]', async (t) => {
+test('a drain that stops fitting waits with an alarm, and continues when there is room [6.22]', async (t) => {
   const bench = new Bench([4, 2, 2]);
   t.is(await bench.ask(setNode(3)), 'ok');
   bench.fitting = [3, 2, 2];
@@ -136,7 +136,7 @@ test('a drain that stops fitting waits with an alarm, and continues when there i
   t.deepEqual([bench.settle(), bench.alarm], [[3, 3, 0], '']);
 });
 
-test('a small node gets only the replicas that fit, for balance or from a lost node [6.25]', async (t) => {
+test('a small node gets only the replicas that fit, for balance or from a lost node [6.22]', async (t) => {
   const bench = new Bench([6, 6, 6, 1], 3);
   bench.planned.join();
   t.deepEqual([bench.settle()[3], bench.alarm], [1, '']);
@@ -146,7 +146,7 @@ test('a small node gets only the replicas that fit, for balance or from a lost n
   t.regex(bench.alarm, /^no node has room for 5 replicas/);
 });
 
-test('the number of replicas rises only as far as they fit, and can always fall [6.25]', async (t) => {
+test('the number of replicas rises only as far as they fit, and can always fall [6.22]', async (t) => {
   const bench = new Bench([6, 6, 5]);
   t.regex(await bench.ask({ kind: 'set-replicas', count: 3 }), /^NO_ROOM/);
   bench.fitting = [6, 6, 6];
@@ -161,7 +161,7 @@ for (const [silent, what] of [
   [1, 'target'],
   [3, 'source'],
 ] as const)
-  test(`no replica moves while its ${what} does not report its figures [6.25]`, async (t) => {
+  test(`no replica moves while its ${what} does not report its figures [6.22]`, async (t) => {
     const bench = new Bench([6, 6, 6]);
     await bench.ask(setNode(2));
     bench.settle();
@@ -173,7 +173,7 @@ for (const [silent, what] of [
     t.deepEqual(bench.settle(), [6, 0, 0]);
   });
 
-test('the processes of a server share its room [6.25]', (t) => {
+test('the processes of a server share its room [6.22]', (t) => {
   const bench = new Bench([6, 6, 6, 3, 3], 3);
   bench.planned.join('', 'small');
   bench.planned.join('', 'small');

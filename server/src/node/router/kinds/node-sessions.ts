@@ -15,7 +15,7 @@ import type { Answer, Receipt, Request, ReturnedTake } from '../request.ts';
 const receiptAgainMs = 200;
 /**
  * How many sequence numbers one of the node's sessions uses above its low watermark. Below the
- * 4,096 that a session can use (semantics 4.17).
+ * 4,096 that a session can use (thresholds.md).
  */
 const ownSessionOperationsMax = 4_000;
 

@@ -141,7 +141,7 @@ test('a new leader of the map continues the drops of the old one', async (t) => 
   }
 });
 
-test('a leader rejects writes to a dropped space, even if its own map is older [6.7]', async (t) => {
+test('a leader rejects writes to a dropped space, even if its own map is older [6.12]', async (t) => {
   const partitions = partitionIds(1);
   const cluster = await start(1);
   await spread(cluster, partitions);

@@ -190,7 +190,7 @@ test('a call that waits in a looked-up space ends when that space is dropped', (
   t.is(reasonOf(answers[0]), 'SPACE_NOT_FOUND');
 });
 
-test('a call with an older epoch of the map is rejected [6.7]', (t) => {
+test('a call with an older epoch of the map is rejected [6.12]', (t) => {
   const bench = new RouterBench();
   bench.epoch = 4;
   const old = bench.call({ ...write(), space: { id: 1, mapEpoch: 3 } } as Request);
@@ -317,7 +317,7 @@ test('a rejection has a reason', (t) => {
   t.is(reasonOf(known.answers[0]), 'SESSION_BUSY');
 });
 
-test('a rejection in doubt is an unknown outcome, because an earlier send may have acted [10.2]', (t) => {
+test('a rejection in doubt is an unknown outcome, because an earlier send may have acted [10.1]', (t) => {
   const bench = new RouterBench();
   const known = bench.call(write({ operation: operation() }));
   const first = bench.one('mutate');
@@ -398,7 +398,7 @@ test('a call is answered within 50 ms after its wait, even if its leader does no
   t.is(reasonOf(answers[0]), 'OUTCOME_UNKNOWN');
 });
 
-test('an unpinned read asks every partition, returns the first tuple, and cancels the others [6.10]', (t) => {
+test('an unpinned read asks every partition, returns the first tuple, and cancels the others [6.11]', (t) => {
   const bench = new RouterBench();
   const { answers } = bench.call(read({ template: template(any, any) }));
   const asked = bench.sent();
@@ -644,7 +644,7 @@ test('100,000 blocked calls share one timer', (t) => {
   t.is(reasonOf(answers[0]), 'OVERLOADED');
 });
 
-test('receipts go to the partitions of their tuples, and the answer lists the confirmed ones [4.19]', (t) => {
+test('receipts go to the partitions of their tuples, and the answer lists the confirmed ones [4.18]', (t) => {
   const bench = new RouterBench();
   const receipts = [1, 2, 2].map((partition, at) => ({
     sequence: (at + 1) as Sequence,
@@ -835,7 +835,7 @@ function user(bench: RouterBench, name: string): SessionOwner {
   return new SessionOwner(new Account(name, new TimeSlices(bench.clock), () => 100_000), name);
 }
 
-test('the waiting calls of a user keep out neither other users nor its own writes [10.14]', (t) => {
+test('the waiting calls of a user keep out neither other users nor its own writes [10.10]', (t) => {
   const waiting = read({ waitMs: Number.POSITIVE_INFINITY });
   const bench = new RouterBench();
   const ann = user(bench, 'ann');
@@ -848,7 +848,7 @@ test('the waiting calls of a user keep out neither other users nor its own write
   t.deepEqual(bench.call(waiting, ann).answers, [], 'an ended call no longer counts');
 });
 
-test('a user whose requests fill its account can still keep its sessions alive [10.14]', (t) => {
+test('a user whose requests fill its account can still keep its sessions alive [10.10]', (t) => {
   const bench = new RouterBench();
   const ann = user(bench, 'ann');
   const writes = Array.from({ length: 20 }, () => bench.call(write(), ann));
@@ -857,7 +857,7 @@ test('a user whose requests fill its account can still keep its sessions alive [
   t.deepEqual(bench.call({ kind: 'keep-session', session }, ann).answers, []);
 });
 
-test('a call counts for each partition in which it waits [10.14]', (t) => {
+test('a call counts for each partition in which it waits [10.10]', (t) => {
   const accepted = (bytes: Uint8Array): number => {
     const bench = new RouterBench({ partitions: 16 });
     const ann = user(bench, 'ann');

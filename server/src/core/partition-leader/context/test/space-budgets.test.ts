@@ -67,7 +67,7 @@ function send(
   return group.take('rejected')[0]?.reason ?? group.kinds().join();
 }
 
-test('the results of all sessions share the budget of a space [10.13]', (t) => {
+test('the results of all sessions share the budget of a space [10.10]', (t) => {
   const group = tightGroup();
   const sessions = Array.from({ length: 12 }, (_, at) => withSession(group, at + 1));
   const answers = sessions.map((session) => send(group, [session, 1, 1], large));
@@ -76,7 +76,7 @@ test('the results of all sessions share the budget of a space [10.13]', (t) => {
   t.is(group.state.heldFor(testSpace), 0);
 });
 
-test('over the budget, each session can still make one small change at a time [10.13]', (t) => {
+test('over the budget, each session can still make one small change at a time [10.10]', (t) => {
   const group = tightGroup();
   const [filler, other] = [withSession(group, 1), withSession(group, 2)];
   for (let sequence = 2; sequence <= 10; sequence += 1)
@@ -89,7 +89,7 @@ test('over the budget, each session can still make one small change at a time [1
   t.is(send(group, [other, 3, 2], large), 'result');
 });
 
-test('results in other partitions leave a partition its share, which failed searches use too [10.13]', (t) => {
+test('results in other partitions leave a partition its share, which failed searches use too [10.10]', (t) => {
   const group = limitedGroup();
   group.map.lineage = new Lineage(128);
   group.heldElsewhere = budget;
@@ -100,7 +100,7 @@ test('results in other partitions leave a partition its share, which failed sear
   t.true(count > 400 && count < 500, `${count} results`);
 });
 
-test('steps and failures that fill the budget do not block large changes [10.13]', (t) => {
+test('steps and failures that fill the budget do not block large changes [10.10]', (t) => {
   const group = limitedGroup();
   const { jobs, tuples } = group.state;
   const steps = [{ kind: 'step', name: 'render', result: new Uint8Array(budget) } as const];
@@ -108,7 +108,7 @@ test('steps and failures that fill the budget do not block large changes [10.13]
   t.is(send(group, [withSession(group), 1, 1], large), 'result');
 });
 
-test('far over the budget, jobs can be claimed, failed and completed, but not grow [10.13]', (t) => {
+test('far over the budget, jobs can be claimed, failed and completed, but not grow [10.10]', (t) => {
   const group = limitedGroup();
   group.heldElsewhere = 2 * budget;
   const session = withSession(group);

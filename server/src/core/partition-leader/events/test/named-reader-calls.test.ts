@@ -21,7 +21,7 @@ function create(group: TestingPartition, name: string): void {
   ask(group, { kind: 'create', options, slots: undefined });
 }
 
-test('a full node creates no reader, but opens and removes those that exist [12.8]', (t) => {
+test('a full node creates no reader, but opens and removes those that exist [12.1]', (t) => {
   const group = newGroup(1);
   create(group, 'old');
   group.settle();

@@ -450,7 +450,7 @@ test('a repeated call whose results have arrived is answered, however many calls
   t.deepEqual(here.kinds(), ['result']);
 });
 
-test('SESSION_BUSY: a session with too many claims gets no more, but can settle its claims [4.17]', (t) => {
+test('SESSION_BUSY: a session with too many claims gets no more, but can settle its claims [4.11]', (t) => {
   const group = newGroup(1, { sessionClaimsMax: 1 });
   const session = withSession(group);
   put(group, newTuple('job', 1), newTuple('job', 2));
@@ -612,7 +612,7 @@ test('a completion fails while the partition of a result has used up its reserve
   t.is(there.state.tuples.counts(testSpace).ready, 1);
 });
 
-test('a completion fails if the partition of a result has dropped the space [6.7]', (t) => {
+test('a completion fails if the partition of a result has dropped the space [6.12]', (t) => {
   const [here, there] = [newGroup(1), newGroup(2)];
   const session = withSession(here);
   put(here, newTuple('job', 1));

@@ -54,7 +54,7 @@ test('L1: entries that a leader finds in its log are applied without an answer',
   t.is(group.state.tuples.counts().ready, 1);
 });
 
-test('S1: a waiting take costs no entry, and its hand-over also records the session [3.23]', (t) => {
+test('S1: a waiting take costs no entry, and its hand-over also records the session [3.19]', (t) => {
   const { home, other, session } = pair();
   const entries: string[] = [];
   for (const group of [home, other]) group.onApplied = ({ kind }) => entries.push(kind);
@@ -102,7 +102,7 @@ test('C3: an offer that is accepted at the next leader is missed, even if its se
   t.deepEqual(other.kinds(), ['miss']);
 });
 
-test('S2: the end of a session without an entry needs none, but a confirmed leadership [4.7]', (t) => {
+test('S2: the end of a session without an entry needs none, but a confirmed leadership [4.5]', (t) => {
   const { home, other, session } = pair();
   other.receive(1, register(other, operation(session, 1), job));
   deliverBetween(home, other);
@@ -123,7 +123,7 @@ test('S2: the end of a session without an entry needs none, but a confirmed lead
   t.like(other.state.tuples.counts(), { ready: 1, handed: 0 });
 });
 
-test('S2: the end of a session is logged if its first entry is in flight [4.7]', (t) => {
+test('S2: the end of a session is logged if its first entry is in flight [4.5]', (t) => {
   for (const isTake of [true, false]) {
     const { home, other, session } = pair();
     if (isTake) put(other, newTuple('job', 1));
@@ -141,7 +141,7 @@ test('S2: the end of a session is logged if its first entry is in flight [4.7]',
   }
 });
 
-test('S2: a partition without a leader does not keep the sessions that it has not served [4.7]', (t) => {
+test('S2: a partition without a leader does not keep the sessions that it has not served [4.5]', (t) => {
   for (const isNewLeader of [false, true]) {
     const home = newGroup(1);
     const away = newGroup(2);
@@ -162,7 +162,7 @@ test('S2: a partition without a leader does not keep the sessions that it has no
   }
 });
 
-test('S3: a late OPEN does not answer a later request of the same epoch [4.7]', (t) => {
+test('S3: a late OPEN does not answer a later request of the same epoch [4.5]', (t) => {
   const { home, other, session } = pair();
   other.receive(1, register(other, operation(session, 1), job));
   for (const { message } of other.between.splice(0)) home.receiveLeader(message);
@@ -185,7 +185,7 @@ function afterSplit(): Lineage {
   return new Lineage(2, { layout: 1, splits: [split] });
 }
 
-test('S1: a partition that was created after a session, and has served it, learns of its end [4.6]', (t) => {
+test('S1: a partition that was created after a session, and has served it, learns of its end [4.5]', (t) => {
   for (const isNewLeader of [false, true]) {
     const { home, other, session } = pair();
     const child = newGroup(3);
@@ -203,7 +203,7 @@ test('S1: a partition that was created after a session, and has served it, learn
   }
 });
 
-test('Y9: a child that has inherited a session learns of its end, even if the home has an old map [4.6]', (t) => {
+test('Y9: a child that has inherited a session learns of its end, even if the home has an old map [4.5]', (t) => {
   const { home, other, session } = pair();
   const child = newGroup(3);
   const lineage = afterSplit();
@@ -283,7 +283,7 @@ test('S1: the low watermark of an ended session is confirmed', (t) => {
   t.deepEqual(other.kinds(), ['done']);
 });
 
-test('Y2: a home that is about to split still says that its sessions are open [4.6]', (t) => {
+test('Y2: a home that is about to split still says that its sessions are open [4.5]', (t) => {
   const { home, other, session } = pair();
   other.receive(1, write(other, operation(session, 1), newTuple('job', 1)));
   t.true(home.leader?.prepareSuccessor().has(session));
@@ -304,7 +304,7 @@ test('S1: an unanswered request to the home is repeated', (t) => {
   );
 });
 
-test('S1: if the home does not know a session, or has ended it, its parked requests are stopped [4.6]', (t) => {
+test('S1: if the home does not know a session, or has ended it, its parked requests are stopped [4.5]', (t) => {
   const { home, other, session } = pair();
   home.receive(98, { kind: 'close-session', call: 2, session });
   home.settle();
@@ -426,7 +426,7 @@ test('S3: an OPEN is accepted only as the answer to a pending request of the sam
   t.deepEqual(other.kinds(), []);
 });
 
-test("S3: an OPEN that arrives after the session's end is ignored because of the mark [4.7]", (t) => {
+test("S3: an OPEN that arrives after the session's end is ignored because of the mark [4.5]", (t) => {
   const { home, other, session } = pair();
   other.receive(1, register(other, operation(session, 1), job));
   const ask = other.between.splice(0)[0];
@@ -501,7 +501,7 @@ test('S2: a keep-alive is confirmed, or rejected if the end of the session is in
   );
 });
 
-test('S2: END is resent to each touched partition until it is applied there, then forgotten [4.7]', (t) => {
+test('S2: END is resent to each touched partition until it is applied there, then forgotten [4.5]', (t) => {
   const { home, other, session } = pair();
   put(other, newTuple('job', 1));
   other.receive(1, take(other, operation(session, 1), job));
@@ -523,7 +523,7 @@ test('S2: END is resent to each touched partition until it is applied there, the
   t.is(home.state.sessions.home(session), undefined);
 });
 
-test('S2: END also reaches a partition that was created after the session [4.7]', (t) => {
+test('S2: END also reaches a partition that was created after the session [4.5]', (t) => {
   const { home, session } = pair();
   const child = newGroup(200);
   put(child, newTuple('job', 1));

@@ -31,7 +31,7 @@ test('a read returns the oldest match and leaves it, even if an offer has reserv
   t.is(group.state.tuples.counts().ready, 2);
 });
 
-test('calls to a dropped space find nothing: its name may belong to another space [6.7]', (t) => {
+test('calls to a dropped space find nothing: its name may belong to another space [6.12]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   group.receive(2, read(9, job));

@@ -328,7 +328,7 @@ test('when a router disconnects, its waiters and offers are removed, but logged 
   t.is(group.state.tuples.counts().handed, 1);
 });
 
-test('while memory is full, few takes and reads can wait, and the waiting ones still get tuples [10.2]', (t) => {
+test('while memory is full, few takes and reads can wait, and the waiting ones still get tuples [10.1]', (t) => {
   const group = newGroup(1, { waitersFullMax: 1 });
   const session = withSession(group);
   put(group, newTuple('tool', 1));
@@ -522,7 +522,7 @@ test('W2: the end of the wait is answered once the change that hides a match is 
   t.deepEqual(group.kinds().sort(), ['nothing', 'result']);
 });
 
-test('W2: a cancel removes a waiter, or gets the tuple if a hand-over is in flight [3.30]', (t) => {
+test('W2: a cancel removes a waiter, or gets the tuple if a hand-over is in flight [3.22]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   const [first, second] = [operation(session, 1), operation(session, 2)];
@@ -551,7 +551,7 @@ test('W1: a take that is sent again over a new link gets the outcome of its hand
   );
 });
 
-test('E3: a receipt that can wait is logged with the next entry, or after 100 ms [4.19]', (t) => {
+test('E3: a receipt that can wait is logged with the next entry, or after 100 ms [4.18]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   const acknowledge = (sequence: number): void => {
@@ -576,7 +576,7 @@ test('E3: a receipt that can wait is logged with the next entry, or after 100 ms
   t.is(group.state.tuples.counts().handed, 0);
 });
 
-test('E3: a receipt does not wait if it lets the next tuple of an ordered key out [4.19, 7.10]', (t) => {
+test('E3: a receipt does not wait if it lets the next tuple of an ordered key out [4.18, 7.10]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   define(group, 'job', { isOrdered: true });
@@ -688,7 +688,7 @@ test('a tuple that does not fit into a take of many goes to the next waiter [3.6
   t.deepEqual(results, [ids.slice(3)]);
 });
 
-test('an operation too far above the low watermark of its session is busy, and the session keeps its tuples [4.17]', (t) => {
+test('an operation too far above the low watermark of its session is busy, and the session keeps its tuples [4.11]', (t) => {
   const group = newGroup(1, { sessionOperationsMax: 2 });
   const session = withSession(group);
   put(group, newTuple('job', 1), newTuple('job', 2), newTuple('job', 3));
@@ -703,7 +703,7 @@ test('an operation too far above the low watermark of its session is busy, and t
   t.is(group.state.tuples.counts().handed, 2);
 });
 
-test('SESSION_BUSY: small unacknowledged tuples count too [4.17]', (t) => {
+test('SESSION_BUSY: small unacknowledged tuples count too [4.11]', (t) => {
   const group = newGroup(1, { sessionBytesMax: 1_000 });
   const session = withSession(group);
   put(group, newTuple('job', 1), newTuple('job', 2), newTuple('job', 3));

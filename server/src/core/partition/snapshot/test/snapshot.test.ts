@@ -290,7 +290,7 @@ test('states that differ in a single detail have different hashes', (t) => {
   add((d) => d.receipt(away, 2, idIn(1 as PartitionId, 1) as TupleId));
 });
 
-test('a loaded space assigns new ids, remembers requests, and gives back unacknowledged tuples [4.14]', (t) => {
+test('a loaded space assigns new ids, remembers requests, and gives back unacknowledged tuples [4.11]', (t) => {
   const d = full();
   const twin = new Driver();
   twin.state = loadState(chunksOf(d.state, 500), bounds);

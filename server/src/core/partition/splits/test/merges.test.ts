@@ -36,7 +36,7 @@ function family(): { readonly parent: Driver; readonly young: Driver } {
   return { parent, young: split(parent) };
 }
 
-test('a rejected close stays rejected when it is resent [6.26]', (t) => {
+test('a rejected close stays rejected when it is resent [6.6]', (t) => {
   const { young } = family();
   young.write('stays', { slot });
   young.do({ ...closeCommand(young), contents: undefined });
@@ -44,14 +44,14 @@ test('a rejected close stays rejected when it is resent [6.26]', (t) => {
   t.deepEqual(young.ready(), ['stays']);
 });
 
-test('the entry of an empty child can be decoded [6.26]', (t) => {
+test('the entry of an empty child can be decoded [6.6]', (t) => {
   const command = closeCommand(split(new Driver()));
   const entry = { level: 1, timestampMs: 1 as TimestampMs, command };
   const decoded = decodeMessage(readEntry, encodeMessage(writeEntry, entry));
   t.like(decoded.command, { contents: { length: 0 } });
 });
 
-test('a child with many tuples, or with a take that lacks its receipt, cannot close [6.26]', (t) => {
+test('a child with many tuples, or with a take that lacks its receipt, cannot close [6.6]', (t) => {
   const { young } = family();
   const id = young.write('taken', { slot });
   young.hand(op(away, 1), id);
@@ -100,7 +100,7 @@ test('thousands of tuples can return to the rows that they had before their spli
   t.deepEqual(parent.ready(), [...texts, 'stays']);
 });
 
-test('a parent keeps its last merge, because the map may not have it yet [6.26]', (t) => {
+test('a parent keeps its last merge, because the map may not have it yet [6.6]', (t) => {
   const { parent, young } = family();
   parent.do(close(young));
   parent.do({ kind: 'lead' }, 3_600_000);

@@ -71,7 +71,7 @@ function matcherNear(random: Prng, value: Value): MatcherSpec {
   ]);
 }
 
-test('a stub never contradicts its tuple, and is never too large [4.30]', (t) => {
+test('a stub never contradicts its tuple, and is never too large [4.1]', (t) => {
   const random = new Prng(1, 'stubs');
   const counts = new Map<boolean | undefined, number>();
   for (let round = 0; round < 4_000; round += 1) {

@@ -10,7 +10,7 @@ const { count } = methods;
 const { openSession, closeSession } = SessionService.methods;
 const space = 'default';
 
-test('an address has a limited number of connections, until one closes [10.12]', async (t) => {
+test('an address has a limited number of connections, until one closes [10.10]', async (t) => {
   const node = await startTestNode({ gatewayLimits: { clientConnectionsMax: 2 } });
   const clients = Array.from({ length: 3 }, () => new BareClient(node.address));
   t.teardown(async () => {
@@ -34,7 +34,7 @@ test('an address has a limited number of connections, until one closes [10.12]',
   await t.notThrowsAsync(write, 'the SDK repeats the call until there is room');
 });
 
-test('a client has a limited number of sessions, until one closes or expires [10.12]', async (t) => {
+test('a client has a limited number of sessions, until one closes or expires [10.10]', async (t) => {
   const node = await startTestNode({ gatewayLimits: { clientSessionsMax: 2 } });
   const client = new BareClient(node.address);
   t.teardown(async () => {
@@ -55,7 +55,7 @@ test('a client has a limited number of sessions, until one closes or expires [10
   await client.call(openSession, open);
 });
 
-test('a session counts until it ends, even if its connection closes [10.12]', async (t) => {
+test('a session counts until it ends, even if its connection closes [10.10]', async (t) => {
   const node = await startTestNode({ gatewayLimits: { clientSessionsMax: 1 } });
   t.teardown(() => node.close());
   const open = { lease: { seconds: 10 } };
@@ -69,7 +69,7 @@ test('a session counts until it ends, even if its connection closes [10.12]', as
   await second.call(openSession, open);
 });
 
-test('sessions that were never answered count for a minute at most [10.12]', (t) => {
+test('sessions that were never answered count for a minute at most [10.10]', (t) => {
   let nowMs = 0;
   const bounds = { clientConnectionsMax: Number.POSITIVE_INFINITY, clientSessionsMax: 1 };
   const limits = new ClientLimits(bounds, () => nowMs);
@@ -88,7 +88,7 @@ test('sessions that were never answered count for a minute at most [10.12]', (t)
   t.notThrows(open);
 });
 
-test('a client that opens and closes sessions all the time leaves room for others [10.12]', (t) => {
+test('a client that opens and closes sessions all the time leaves room for others [10.10]', (t) => {
   let nowMs = 0;
   const bounds = { clientConnectionsMax: 10, clientSessionsMax: 10 };
   const limits = new ClientLimits(bounds, () => nowMs);
@@ -119,7 +119,7 @@ test('a client that opens and closes sessions all the time leaves room for other
   t.throws(() => openAndClose('10.0.0.1:5001'), { message: /opened 6000 sessions .* minute/ });
 });
 
-test('with access control each user has its own limits, and administrators have none [10.12]', async (t) => {
+test('with access control each user has its own limits, and administrators have none [10.10]', async (t) => {
   const { address, admin, user } = await startSecured(t, undefined, { clientConnectionsMax: 1 });
   const [first, second] = [await user('first', ['read']), await user('second', ['read'])];
   const clients = [first, first, second].map((token) => new BareClient(address, token));

@@ -286,7 +286,7 @@ test('C4: at its time limit, a take fails with NO_LEADER, or OUTCOME_UNKNOWN whi
   ]);
 });
 
-test('C5: a cancel is answered at once while waiting, and after MISS while accepting [3.30]', (t) => {
+test('C5: a cancel is answered at once while waiting, and after MISS while accepting [3.22]', (t) => {
   const waiting = unpinned();
   waiting.take.cancel();
   t.deepEqual(waiting.answers, [cancelled]);
@@ -387,7 +387,7 @@ test('C4: "nothing" counts only from the latest leader, a result from any', (t) 
   t.deepEqual(taken.answers, [found]);
 });
 
-test('C1: a rejected take has an unknown outcome if it was sent before [10.2]', (t) => {
+test('C1: a rejected take has an unknown outcome if it was sent before [10.1]', (t) => {
   const rejected = { kind: 'rejected', reason: 'SESSION_BUSY', message: '' } as const;
   const [first, second] = [direct(), direct()];
   receive(first, one, rejected);

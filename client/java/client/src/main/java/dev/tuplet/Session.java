@@ -14,7 +14,7 @@ import java.util.concurrent.TimeUnit;
 
 /** A lease on the cluster. If it ends, its claims and unacknowledged tuples return to the space. */
 final class Session {
-  /** A sequence must be less than this above the low watermark (semantics 4.17). */
+  /** A sequence must be less than this above the low watermark (thresholds.md). */
   private static final int WINDOW = 4_096;
 
   /** Pause before an unconfirmed acknowledgement is sent again. */

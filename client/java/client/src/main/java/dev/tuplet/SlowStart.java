@@ -5,8 +5,8 @@ import java.util.WeakHashMap;
 import java.util.function.BiConsumer;
 
 /**
- * Paces the requests that follow a broken stream, and finds one that breaks every stream (semantics
- * 10.17). A proxy can limit the bytes of a whole stream. If each new stream repeated all open
+ * Paces the requests that follow a broken stream, and finds one that breaks every stream.
+ * A proxy can limit the bytes of a whole stream. If each new stream repeated all open
  * requests at once, it would break again before the first answer.
  */
 final class SlowStart<R> {

@@ -130,7 +130,7 @@ public final class TupletException extends RuntimeException {
     return as(reason, definite);
   }
 
-  /** Warns if this many failures in a row are more than a short fault (semantics 10.17). */
+  /** Warns if this many failures in a row are more than a short fault (thresholds.md). */
   void warnOfRetries(int failures) {
     if (failures < FAILURES_MIN) return;
     synchronized (WARNED_NANOS) {
