@@ -37,8 +37,8 @@ class Admin:
         Args:
             max_errors: a job is dead after this many errors. 0: no limit. Default: 10.
             max_tuples, max_bytes: quotas. Default: none.
-            keep_done: how long finished jobs stay in the history. Default: there is none.
-            together: keeps all tags in one partition, or each list of tags: `[["order", "stock"]]`.
+            keep_done: how long finished jobs stay in the history. Default: no history.
+            together: co-locates all tags, or each list of tags: `[["order", "stock"]]`.
                 They can then share a definition, and their transactions are faster.
             if_not_exists: accepts an existing space, unless its `together` or `max_errors`
                 differ from those that you pass. Other settings stay as they are, because

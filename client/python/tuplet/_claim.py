@@ -57,14 +57,14 @@ class Claim:
 
     Attributes:
         tuple: the tuple.
-        tuple_id: its id, which operators see.
-        token: a fencing token: each claim of the tuple has a higher one than the claim before. So
-            other systems can reject a worker that has lost its claim.
+        tuple_id: its id, as shown to operators.
+        token: a fencing token that increases with each claim of the tuple. Other systems can use it
+            to reject a worker that has lost its claim.
         failures: how many earlier claims have failed: `errors` and `crashes`.
-        reasons: why, the last 5, oldest first.
+        reasons: the last 5 failure reasons, oldest first.
         ending: in `on_dead`, why the job ends early.
-        lost: set if the claim has ended too early, so that its results will be rejected. If its
-            tuple was cancelled, `lost.reason` is TUPLE_CANCELLED, and `lost.message` says why.
+        lost: set if the claim was lost, so its results will be rejected. If its tuple was
+            cancelled, `lost.reason` is TUPLE_CANCELLED, and `lost.message` says why.
             If its job was stopped, the reason is TUPLE_STOPPED.
     """
 
@@ -116,22 +116,22 @@ class Claim:
     @overload
     async def step(self, name: str, run: Callable[[str], T]) -> T: ...
     async def step(self, name: str, run: Callable[[str], Any]) -> Any:
-        """Runs a step of the work, and stores what it returns. A retry of the work skips the step.
+        """Runs a step, and stores what it returns. A retry of the job skips the step.
 
             payment = await claim.step("charge", lambda key: charge(order, key))
             await claim.step("ship", lambda key: ship(order, payment))
 
-        If this process dies before the result is stored, the step runs again. Pass the key to the
-        other system, so that it can recognize the repetition: it is the same for each attempt.
+        If this process dies before the result is stored, the step runs again. The key is the same
+        for each attempt, so pass it to the other system as an idempotency key.
 
-        What a step returns is final. If it raises an exception, nothing is stored, and a retry of the
-        work runs the step again. Until it has succeeded, no new step can begin: they raise
-        STEP_FAILED. So to undo earlier steps, let the step return its failure, for example `False`.
+        What a step returns is final. If it raises an exception, nothing is stored, and a retry
+        runs the step again. Until it succeeds, new steps raise STEP_FAILED. So to undo earlier
+        steps, let the step return its failure, for example `False`.
 
         Args:
             name: 1 to 200 characters. Each step of a handler needs its own.
             run: gets the key. Its result is stored as a field of a tuple would be, so a tuple comes
-                back as a list. The steps of a claim can store 256 KiB together.
+                back as a list. The steps of a claim can store 256 KiB in total.
         """
 
         async def run_one(_: object, keys: list[str]) -> list[Any]:
@@ -145,8 +145,8 @@ class Claim:
     ) -> None:
         """A step that pauses the job without a worker, for a time or until a date.
 
-        The handler ends here, with a BaseException. Later, any worker runs it again from its start,
-        and skips the finished steps and this one. So put all effects before it into steps.
+        The handler exits here with a BaseException. Later, any worker runs it again from the top,
+        and skips the finished steps and this one. So put all earlier side effects into steps.
         """
         await self._wait(name, {}, seconds, until)
 
@@ -162,7 +162,7 @@ class Claim:
         """Like `sleep`, but waits for a match, takes it, and returns it in each later attempt.
 
         With `count`, takes that many at once, and returns a list. Returns None if no match was
-        written before `timeout` or `until`. Both can already be over.
+        written before `timeout` or `until`. Either can be in the past.
         """
         if count == 0:
             return []
@@ -181,15 +181,15 @@ class Claim:
 
             _, seat = await claim.transact("hold", lambda tx: tx.take(("free seat", int)))
 
-        A retry of the work skips the step, and gets its result. If the transaction must wait, the
-        handler ends as in `sleep`. See `Space.transact` and `step`.
+        A retry of the job skips the step, and gets its result. If the transaction must wait, the
+        handler exits as in `sleep`. See `Space.transact` and `step`.
         """
         self._check_alone()
         run = partial(self._transact, function, partial(self._commit_step, name), own_steps=1)
         return await run_transaction(self, name, run)
 
     async def extend(self, seconds: Seconds) -> None:
-        """Lets the claim time out this long from now. Does nothing if it has no `claim_timeout`."""
+        """Sets the claim to time out this long from now. Does nothing without a `claim_timeout`."""
         if self._options.HasField("timeout") or not self._can_store:
             await self._continue(extend=duration_of(seconds))
 
@@ -200,13 +200,13 @@ class Claim:
     @overload
     async def complete(self, results: Callable[[Transaction], T]) -> T: ...
     async def complete(self, results: Any = ()) -> Any:
-        """Removes the tuple, and writes up to 10,000 results, all or nothing.
+        """Atomically removes the tuple and writes up to 10,000 results.
 
-        Instead of results, you can pass the function of a transaction: see `Space.transact`. The
-        claim then ends in its commit, and a conflict repeats only that function. If it must wait,
-        the handler ends as in `sleep`.
+        Instead of results, you can pass a transaction function: see `Space.transact`. Its commit
+        completes the claim, and a conflict reruns only that function. If it must wait, the handler
+        exits as in `sleep`.
 
-        After CONDITION_FAILED, KEY_EXISTS or an exception of the function, the claim continues.
+        After CONDITION_FAILED, KEY_EXISTS or an exception in the function, the claim stays open.
         """
         self._check()
         if self._worker:
@@ -218,13 +218,13 @@ class Claim:
     async def fail(
         self, reason: str, *, retry: bool = True, retry_in: Seconds | None = None
     ) -> None:
-        """Returns the tuple, and counts an error: see Failure."""
+        """Puts the tuple back, and counts an error: see Failure."""
         await self._confirm(
             self._end(fail=Failure(reason, retry=retry, retry_in=retry_in)._fields())
         )
 
     async def release(self, *, retry_in: Seconds | None = None) -> None:
-        """Returns the tuple without counting a failure."""
+        """Puts the tuple back without counting a failure."""
         await self._confirm(self._end(release={"retry_in": duration_of(retry_in)}))
 
     async def _wait(
@@ -240,7 +240,7 @@ class Claim:
         self._steps.waits += 1
         await asyncio.sleep(0)  # In a `gather` of two waits, the job would wait only for the first.
         if not self._worker or self._steps.running or self._steps.waits > 1:
-            raise ValueError("a job can only wait in a worker, and while no new step runs")
+            raise ValueError("a job can wait only in a worker, and only while no other step runs")
         await self._confirm(self._end(wait_for={"name": name, **wait, **end}))
         raise Suspended
 

@@ -80,7 +80,7 @@ def _addresses_of(url: str) -> list[str]:
             )
         return [f"unix:{quote(folder)}/socket/grpc"]
     if "@" in url:
-        raise ValueError(f"url can have no user or password, got {_masked(url)!r}; use a token")
+        raise ValueError(f"url must contain no user or password, got {_masked(url)!r}; use a token")
     parts = re.fullmatch(r"tuplets?://([^/?#\s]+)/?", url)
     if parts is None:
         raise ValueError(
@@ -140,7 +140,7 @@ def _watch_forks() -> None:
 
 
 class Client:
-    """Connects to a cluster. `tuplet.connect` is another name of this class.
+    """Connects to a cluster. `tuplet.connect` is an alias for this class.
 
         async with tuplet.connect("tuplet://10.0.0.1,10.0.0.2") as client:
             space = client.space("default")
@@ -154,15 +154,15 @@ class Client:
             TUPLET_SERVER, or else `tuplet://127.0.0.1`.
         token: an access token, or the Path of a file with it. Default: TUPLET_TOKEN, or the file in
             TUPLET_TOKEN_FILE.
-        ca: file with the CAs to trust. Default: TUPLET_CA, or else those of gRPC.
+        ca: file with the CAs to trust. Default: TUPLET_CA, or else gRPC's root CAs.
         cert: file with the certificate of this client. Default: TUPLET_CERT.
         key: file with its key. Default: TUPLET_KEY.
         expose_token: whether to send the token without encryption, even to other machines.
-        timeout: a call fails after this time, retries included, up to 240 s. The time that it waits
+        timeout: a call fails after this time, retries included, up to 240 s. Time spent waiting
             for a tuple does not count.
         session_lease: if this process dies, others get its jobs after this time, 1 s to 1 h.
-        traces: whether to write spans, and to keep traces beside tuples, if the program has an SDK
-            of OpenTelemetry.
+        traces: whether to write spans, and to store trace context with tuples, if the program uses
+            an OpenTelemetry SDK.
     """
 
     def __init__(
@@ -185,7 +185,7 @@ class Client:
         self._token = token or env("TUPLET_TOKEN") or Path(env("TUPLET_TOKEN_FILE") or os.devnull)
         self._timeout = seconds_of(timeout)
         if not 0 < self._timeout <= _TIMEOUT_MAX:
-            raise ValueError(f"timeout must be from 0 to {_TIMEOUT_MAX} s, got {timeout}")
+            raise ValueError(f"timeout must be above 0 and at most {_TIMEOUT_MAX} s, got {timeout}")
         self._lease = seconds_of(session_lease)
         if not 1 <= self._lease <= 3_600:
             raise ValueError(f"session_lease must be from 1 to 3600 s, got {session_lease}")
@@ -202,7 +202,7 @@ class Client:
             raise ValueError(f"use tuplets://… with certificates, got {url!r}")
         self._is_private = bool(has_tls or expose_token or not self._metadata())
         if not all(map(self._may_connect, self._addresses)):
-            raise ValueError(f"use tuplets://… with a token, or others can read it; got {url!r}")
+            raise ValueError(f"cannot send a token without TLS; use tuplets://…, got {url!r}")
         # Clients that start together begin with different servers.
         self._server = random.randrange(len(self._addresses))
         self._connect = functools.partial(connect, options=options)
@@ -272,7 +272,7 @@ class Client:
         return self.__aenter__().__await__()
 
     async def close(self) -> None:
-        """Closes the client. Interrupts its workers. Calls that still wait raise CLIENT_CLOSED."""
+        """Closes the client and interrupts its workers. Waiting calls raise CLIENT_CLOSED."""
         if self._closed:
             return
         if workers := tuple(self._workers):

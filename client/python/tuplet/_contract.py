@@ -68,16 +68,16 @@ def number(enum: str, name: str) -> int:
 
 
 class TupletError(Exception):
-    """A call has failed. Check `reason`, not the text.
+    """A call failed. Check `reason`, not the message.
 
     Attributes:
         reason: why, for example `SPACE_NOT_FOUND`. docs/reference/errors.md explains each reason.
         code: the gRPC status code, for example `NOT_FOUND`.
         definite: whether the call certainly changed nothing. If false, it may have had an effect.
         retryable: whether the same call can succeed later. The client has already retried it.
-        message: what has failed.
+        message: what failed.
         fix: what to do.
-        condition: if a transaction has failed: the template or the tuple that was the cause.
+        condition: the template or tuple that made a transaction fail.
     """
 
     def __init__(self, reason: str, message: str, fix: str = "", definite: bool = True) -> None:

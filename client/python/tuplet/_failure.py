@@ -13,16 +13,16 @@ POSTPONE_SECONDS = 5
 
 
 class Failure(Exception):
-    """Raise it in a handler to say how its tuple is retried.
+    """Raise it in a handler to control how its tuple is retried.
 
     Other exceptions have the same effect as `Failure(text)`: the tuple is delayed by 1 s after the
     first failure, and twice as long after each subsequent one, up to 5 minutes. After 10 errors it is
     dead: workers no longer get it.
 
     Args:
-        reason: a text for operators, up to 500 characters.
+        reason: a message for operators, up to 500 characters.
         retry: False if a retry would not help. The tuple is then dead at once.
-        retry_in: delay of the next attempt.
+        retry_in: delay before the next attempt.
     """
 
     def __init__(self, reason: str, *, retry: bool = True, retry_in: Seconds | None = None) -> None:

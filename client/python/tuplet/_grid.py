@@ -33,7 +33,7 @@ _PERIOD_MS_MAX = 3_155_760_000_000
 
 
 class Page(NamedTuple):
-    """Some matches. `cursor` continues with the next page, or is None after the last one."""
+    """A page of matches. `cursor` fetches the next page, or is None on the last one."""
 
     tuples: list[Fields]
     cursor: str | None
@@ -44,14 +44,14 @@ class Queries(ABC):
     """The reads that a space and a transaction have in common."""
 
     async def get(self, tag: Any, key: Any) -> Fields | None:
-        """Returns the tuple with a key, also if it is claimed, delayed or dead, or else None.
+        """Returns the tuple with a key, even if it is claimed, delayed or dead, or else None.
 
         For a key of several fields, pass a list of their values.
         """
         return (await self.get_many(tag, [key]))[0]
 
     async def get_many(self, tag: Any, keys: Sequence[Any]) -> list[Fields | None]:
-        """Like `get`, for up to 1,000 keys at the same moment. Returns a tuple or None for each."""
+        """Like `get`, but reads up to 1,000 keys atomically. Returns a tuple or None for each."""
         if isinstance(keys, (str, bytes)):
             raise TypeError(f"expected a list of keys, got {keys!r}")
         if not keys:
@@ -142,10 +142,10 @@ class Grid(Queries):
         Args:
             tag: a dataclass, whose fields the server then checks. Or a tag, or a list of tags that
                 are `together` and share one order and one limit.
-            key: the field that says which tuples belong together: `"id"`, `[1, 2]` or `"1.tenant"`.
+            key: the field or fields that group the tuples: `"id"`, `[1, 2]` or `"1.tenant"`.
             unique: at most one tuple has each key. `put`, `get` and `delete` need this.
             ordered: the jobs of a key run one at a time, the oldest first.
-            fair: the next job belongs to the key with the fewest running jobs.
+            fair: the next job comes from the key with the fewest running jobs.
             weights: with `fair`, the keys that get a larger share: `{"acme": 3}`.
             priority: the field with a job's priority. Higher numbers run first.
             concurrency: how many jobs can run at the same time: `{"total": 50, "per_key": 2}`.

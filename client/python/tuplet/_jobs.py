@@ -31,7 +31,7 @@ _CHANGE_SECONDS = 300
 
 @dataclass(frozen=True)
 class Attempt:
-    """A claim of a finished job.
+    """One attempt at a finished job.
 
     Attributes:
         failed_at: None if the claim lasted until the end of the job.
@@ -52,7 +52,7 @@ class FinishedJob:
     Attributes:
         outcome: `completed`, `taken`, `failed`, `stopped`, `dead`, `cancelled` or `expired`.
         reason: why it failed, or was stopped or cancelled.
-        attempts: the last 10, the oldest first: the claims that failed, and the claim at its end.
+        attempts: the last 10, the oldest first: the failed claims, and the final one.
         steps: the results of its finished steps, by name.
     """
 
@@ -74,7 +74,7 @@ class Jobs:
         self._space = space
 
     async def stop(self, template: Sequence[Any] | int, reason: str) -> int:
-        """Ends all matching jobs early, or the one with this id, and returns their number.
+        """Stops all matching jobs, or the one with this id, and returns their number.
 
         They can write no more results. Each goes to `on_dead`, or is dead if its worker has none.
         """
@@ -85,7 +85,7 @@ class Jobs:
     async def redrive(
         self, template: Sequence[Any] | int, *, retry_in: Seconds | None = None
     ) -> int:
-        """Retries matches, or one id, that are dead or wait for a retry. Returns their number."""
+        """Retries jobs that are dead or awaiting a retry, by template or id. Returns the count."""
         retry = {"retry_in": duration_of(retry_in)}
         if not isinstance(template, int):
             return await self._change(template, retry=retry)
@@ -108,7 +108,7 @@ class Jobs:
         containing: Any = ...,
         limit: int | None = None,
     ) -> list[FinishedJob]:
-        """Returns the newest matching jobs that have ended. The space must keep them (`--keep-done`).
+        """Returns matching finished jobs, newest first. The space must keep them (`--keep-done`).
 
             for job in await space.jobs.history(("order", 17, ...), since=timedelta(days=7)):
                 print(job.ended_at, job.outcome, job.reason)
@@ -194,7 +194,7 @@ class Schedule:
 
 @must_await
 class Schedules:
-    """`space.schedules`. The servers run them, also while no client is connected."""
+    """`space.schedules`. The servers run them, even while no client is connected."""
 
     def __init__(self, space: Space) -> None:
         self._space = space

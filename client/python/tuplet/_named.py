@@ -164,5 +164,5 @@ def _kind_of(name: str, hint: Any) -> dict[str, Any]:
         return {"kind": KINDS.get(origin, "unspecified")}
     known = ", ".join(each.__name__ for each in KINDS)
     raise TypeError(
-        f"cannot store {name} of the type {hint}; use {known}, Any or a Literal of strings"
+        f"cannot store {name} of type {hint}; use {known}, Any or a Literal of strings"
     )

@@ -34,14 +34,14 @@ class Event:
     old: Fields | None
     """The old tuple, if the kind is `replaced`."""
     reason: str
-    """Why the work has failed, if the kind is `failed` or `dead`."""
+    """Why the job failed, if the kind is `failed` or `dead`."""
     at: datetime
-    """When it happened, by the clock of the servers."""
+    """When it happened, by the servers' clock."""
 
 
 @dataclass(frozen=True)
 class Reader:
-    """A named reader, with about how many of its events are not done, and whether it has lost some."""
+    """A named reader, its approximate backlog of `events`, and whether it has lost any."""
 
     name: str
     kinds: list[str]

@@ -166,7 +166,7 @@ class Sessions:
                 **request,
             )
             if answer.found and (self._is_closed or not session.is_valid):
-                raise TupletError("CONNECTION_LOST", "the answer came after the session's lease")
+                raise TupletError("CONNECTION_LOST", "the session expired before the answer came")
             found = list(answer.found)
             if "claim_options" in request:
                 session.claims.update((each.tuple_id, each.revision) for each in found)

@@ -43,7 +43,7 @@ class Space(Grid):
     """A tuple space. Use `Client.space` to create one.
 
     A tuple has 1 to 64 fields: None, bool, int (64 bits), float, str, bytes, datetime with a time
-    zone, list or dict, together up to 1 MiB. The first field is its tag.
+    zone, list or dict, up to 1 MiB in total. The first field is its tag.
 
     A template has the same number of fields. A value matches an equal value, and a type matches
     every value of the type. `float` also matches ints. `typing.Any` matches everything, None only
@@ -71,12 +71,12 @@ class Space(Grid):
     ) -> None:
         """Writes a tuple. When this returns, the tuple is on disk on a majority of replicas.
 
-        If the tag has a unique key that another tuple has, raises KEY_EXISTS: see `put`.
+        Raises KEY_EXISTS if another tuple has the same unique key: see `put`.
 
         Args:
             lease: the tuple expires after this time. Default: never.
             delay: the tuple can be taken only after this time.
-            timeout: limits this call. Default: that of the client.
+            timeout: limits this call. Default: the client's timeout.
         """
         await self._write([fields], lease, delay, timeout)
 
@@ -120,8 +120,9 @@ class Space(Grid):
             wait: return None if there is no match within this time. Default: no limit.
             states: which tuples to search: `ready`, `claimed`, `delayed`, `dead` or `handed`.
                 Default: all but `handed`.
-            order_by: the field to sort by: `2`, or `"3.team"` inside a dict. Among equal values, and
-                by default, the oldest tuple comes first.
+            order_by: the field to sort by: `2`, or `"3.team"` inside a dict. Ties go to the oldest
+                tuple. Default: the oldest, but `read` can return any match unless the template
+                fixes the tag and its key.
             descending: begins with the highest value.
         """
         search = search_of(template, states, order_by, descending)
@@ -200,7 +201,7 @@ class Space(Grid):
         order_by: Field | None = None,
         descending: bool = False,
     ) -> Claim | None:
-        """Like `take`, but the tuple returns unless you complete its claim. Options: see `worker`."""
+        """Like `take`, but the tuple is put back unless you complete it. Options: see `worker`."""
         options = _claim_options(claim_timeout, max_errors, max_crashes)
         order = order_of(template, order_by, descending)
         found = await self._take(template_of(template), wait, claim_options=options, order=order)
@@ -221,7 +222,7 @@ class Space(Grid):
     async def transact(
         self, function: Callable[[Transaction], Any], *, wait: Seconds | None = None
     ) -> Any:
-        """Reads and changes several tuples, all or nothing. Returns what the function has returned.
+        """Reads and changes several tuples atomically. Returns the function's result.
 
             async def train(tx):
                 _, gpu = await tx.take(("free gpu", str))
@@ -230,8 +231,8 @@ class Space(Grid):
             await space.transact(train)
 
         If another client changes what the function has read, it runs again. So it must have no
-        effects outside of `tx`. If it raises an exception, nothing changes. Raises CONFLICT if it
-        still has conflicts after the client's `timeout`.
+        side effects outside `tx`. If it raises an exception, nothing changes. Raises CONFLICT if it
+        still conflicts after the client's `timeout`.
 
         Args:
             wait: how long it can wait in `tx.read`, `tx.take` and `tx.retry`. It then raises
@@ -261,20 +262,20 @@ class Space(Grid):
         kinds: Iterable[str] = (),
         start: Literal["now", "all", "oldest"] = "now",
     ) -> AsyncIterator[Event]:
-        """Returns what happens to matching tuples.
+        """Streams the events of matching tuples.
 
             async for event in await space.notify(("order", ...)):
                 print(event.kind, event.tuple)
 
-        After a lost connection, the events continue without gap or repetition.
+        After a lost connection, the events continue without gaps or duplicates.
 
         Args:
             kinds: `written`, `taken`, `returned`, `replaced`, `expired`, `cancelled`, `claimed`,
                 `completed`, `failed`, `dead` or `ready`. Default: all.
-            start: `now` sends only new events, and `oldest` first those that the servers keep, usually
-                of 10 minutes. `all` first sends the tuples that are in the space as `present`, then
-                `synced`, and then events. After a long interruption it begins again with
-                `restarted`: tuples that do not come again before `synced` are gone.
+            start: `now` sends only new events. `oldest` first replays the retained ones, usually
+                the last 10 minutes. `all` first sends the existing tuples as `present`, then
+                `synced`, and then events. After a long interruption it starts over with
+                `restarted`: tuples that are not resent before `synced` are gone.
         """
         request = message("tuplet.v1.NotifyRequest")(
             space=self.name,
@@ -310,10 +311,10 @@ class Space(Grid):
 
             await space.worker(("square", int), square)
 
-        The tuples that the handler returns, up to 10,000, are written when the claimed one is removed,
-        all or nothing. If the handler raises an exception, the tuple is retried later: see Failure.
-        If the process dies, another worker gets the tuple. Lost connections and restarts of servers
-        only pause the worker.
+        One atomic commit removes the claimed tuple and writes what the handler returns, up to
+        10,000 tuples. If the handler raises an exception, the tuple is retried later: see
+        Failure. If the process dies, another worker gets the tuple. Lost connections and server
+        restarts only pause the worker.
 
         Args:
             handler: an async function, or a plain one, which runs in a thread. If the claim is lost,
@@ -326,7 +327,7 @@ class Space(Grid):
                 `claim.steps`. Give it to all workers of these jobs.
             on_failure: gets the exception and the claim of each failure. Default: logs a warning.
             batch: the handler gets a Batch of up to this many jobs. It returns None, or for each job
-                its results or an exception. If it raises one, they are retried in smaller batches.
+                its results or an exception. If it raises, the jobs are retried in smaller batches.
             batch_wait: how long the first job of a batch waits for more jobs.
             offline_timeout: handlers are interrupted if no node was reachable for this long.
         """

@@ -23,7 +23,7 @@ _FINISH_SECONDS = 60
 
 
 class Step(NamedTuple):
-    """A step of an earlier attempt. If it is not done, it has begun, and may have had its effect."""
+    """A step of an earlier attempt. Even if it is not done, it may have taken effect."""
 
     is_done: bool
     result: Any
@@ -57,7 +57,7 @@ class Steps:
     def begin(self, name: str) -> bool:
         """Returns whether the step must run. Raises an error if it cannot."""
         if not 1 <= len(name) <= 200:
-            raise ValueError(f"the name of a step needs 1 to 200 characters, got {name!r}")
+            raise ValueError(f"a step name must have 1 to 200 characters, got {name!r}")
         if name in self.begun:
             raise ValueError(f"this handler has already run step {name!r}; use another name")
         is_done = name in self.earlier and self.earlier[name].is_done

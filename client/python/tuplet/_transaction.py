@@ -41,7 +41,7 @@ _current: ContextVar[Transaction | None] = ContextVar("transaction", default=Non
 
 @must_await
 class Transaction(Queries):
-    """One run of the function of a transaction: see `Space.transact`.
+    """One run of a transaction function: see `Space.transact`.
 
     Its methods are those of a space, without `states`. Reads need `await`, and see the earlier
     changes of the run. Changes need none: they take effect at the commit.
@@ -106,7 +106,7 @@ class Transaction(Queries):
         return await self._take(template, min, limit, order_of(template, order_by, descending))
 
     async def retry(self) -> NoReturn:
-        """Ends this run, and runs the function again when something that it has read changes.
+        """Discards this run, and reruns the function when something that it read changes.
 
         In a worker, the job waits without its worker, and its handler later runs from the start.
         """
@@ -153,7 +153,7 @@ class Transaction(Queries):
         self._add(increment_of(template, field, delta), template)
 
     def complete(self, claim: Claim | SyncClaim) -> None:
-        """Completes a claim of this space at the commit. Its tuple goes, unless `tx` changes it."""
+        """Completes a claim of this space on commit. Removes its tuple, unless `tx` changes it."""
         self._add({"complete": claim._claim_token})
         self._claims.append(claim)
 
@@ -309,7 +309,7 @@ def check_outside_transaction(space: Space) -> None:
 
 
 class SyncTransaction:
-    """One run of the function of a transaction: see `tuplet.Transaction`."""
+    """One run of a transaction function: see `tuplet.Transaction`."""
 
     def __init__(self, tx: Transaction) -> None:
         self._inner = tx

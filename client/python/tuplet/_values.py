@@ -64,7 +64,7 @@ def value_of(value: object) -> Any:
         return Value(record_value={"entries": entries})
     if isinstance(value, datetime):
         if value.utcoffset() is None:
-            raise ValueError("a datetime has no time zone; use datetime.now(timezone.utc)")
+            raise ValueError("cannot store a naive datetime; use datetime.now(timezone.utc)")
         span = value - _EPOCH
         nanos = span.microseconds * 1_000 + getattr(value, "nanosecond", 0)
         seconds = span.days * 86_400 + span.seconds

@@ -32,7 +32,7 @@ _current: contextvars.ContextVar[Worker | None] = contextvars.ContextVar("worker
 class Worker:
     """A running worker: see `Space.worker`.
 
-    `await worker` waits until it has ended, and raises TupletError if it cannot continue. If this
+    `await worker` waits until it exits, and raises TupletError if it cannot continue. If the await
     is cancelled, running handlers are interrupted, and other workers get their jobs at once.
     """
 
@@ -59,7 +59,7 @@ class Worker:
         space._client._workers.add(self)
 
     def close(self) -> Worker:
-        """Claims no more jobs. Await the result to wait for the running ones, except in a handler.
+        """Stops claiming jobs. Await the result to wait for the running ones, except in a handler.
 
         After the last handler, it waits about one session lease for a node to store the results.
         You can also pass this method to `loop.add_signal_handler`.

@@ -114,7 +114,7 @@ class Worker(_Blocking):
     """A worker that runs in the background: see `tuplet.Worker`."""
 
     def wait(self) -> None:
-        """Waits until it has ended. Raises TupletError if it cannot continue."""
+        """Waits until the worker exits. Raises TupletError if it cannot continue."""
 
         async def wait() -> None:
             await asyncio.shield(self._inner)  # After Ctrl+C, `close` can still finish the jobs.
@@ -122,7 +122,7 @@ class Worker(_Blocking):
         self._client._closed or self._block(wait)
 
     def close(self) -> None:
-        """Claims no more jobs, and waits for the running ones, except in a handler."""
+        """Stops claiming jobs, and waits for the running ones, except in a handler."""
         self._inner.close()
         self.wait()
 
