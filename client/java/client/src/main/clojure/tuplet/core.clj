@@ -164,7 +164,7 @@
   (on-either space writeMany (->tuples tuples)))
 
 (defn read
-  "Waits for a match, and returns it without removing it. With :wait, which a transaction lacks, returns nil after
+  "Waits for a match, and returns it without removing it. With :wait (not in a transaction), returns nil after
   this time. :order-by, such as 2 or \"3.team\", finds the lowest value of this field first, or with :descending the highest."
   ([space template] (read space template nil))
   ([space template options]
@@ -219,9 +219,9 @@
   (reify Function (apply [_ tx] (f tx))))
 
 (defn transact!
-  "Calls f with a transaction, commits it, and returns what f has returned. Pass the transaction instead of the
+  "Calls f with a transaction, commits it, and returns f's result. Pass the transaction instead of the
   space to the functions that read, write, take, put, delete and increment. After a conflict, f runs again, so it
-  must have no other effects. Option: :wait, how long it can wait in `read`, `take!` and `retry!`."
+  must have no other side effects. Option: :wait, how long it can wait in `read`, `take!` and `retry!`."
   ([space f] (transact! space f nil))
   ([^Space space f options]
    (if-some [wait (:wait (checked options :wait))]
@@ -347,7 +347,7 @@
 
 (defn worker
   "Starts a worker, which calls f with each match. f must return tuples or nil: any other value makes the
-  job dead. The tuples are written when the match is removed. If f throws or the process dies, it is retried.
+  job dead. The tuples are written when the match is removed. If f throws or the process dies, the job is retried.
   Options: :concurrency, :claim-timeout, :max-errors, :max-crashes, :deadline, :batch, :batch-wait,
   :offline-timeout and :on-failure, as in WorkerOptions, and :on-dead, a function like f. With :batch, f gets
   a vector of matches, and returns nil, or for each its tuples or an exception."
@@ -358,7 +358,7 @@
        (.batchWorker space (->template template) options (batch-handler f) (handler on-dead))
        (.worker space (->template template) options (handler f) (handler on-dead))))))
 
-(defn await "Waits until a worker has ended. Throws if it cannot continue." [^Worker worker]
+(defn await "Waits until a worker exits. Throws if it cannot continue." [^Worker worker]
   (.await worker))
 
 (defn call-with-claim "See `with-claim`." [^Space space template f]
@@ -369,7 +369,7 @@
          (catch Failure failure (.fail claim failure) (throw failure)))))
 
 (defmacro with-claim
-  "Waits for a match and binds it. The body returns results, like a handler. If it throws, the tuple returns."
+  "Waits for a match and binds it. The body returns results, like a handler. If it throws, the tuple is put back."
   [[tuple space template] & body]
   `(call-with-claim ~space ~template (fn [~tuple] ~@body)))
 
@@ -394,7 +394,7 @@
                       (.waitFor (claim) (stored name) (->template template) 1 (some-> timeout duration)))))))
 
 (defn complete!
-  "Like `transact!`, but the running job ends in the same commit. Returns nil, which the handler must return too."
+  "Like `transact!`, but the same commit completes the running job. Returns nil, which the handler must return too."
   [f]
   (.completeAndGet (claim) (body f))
   nil)
@@ -413,7 +413,7 @@
        retry-in (.retryIn (duration retry-in))
        (not retry) (.noRetry)))))
 
-(defn cancel! "Removes all matches, also claimed ones. Returns their number." [^Space space template]
+(defn cancel! "Removes all matches, even claimed ones. Returns their number." [^Space space template]
   (.cancel space (->template template) (constants State nil)))
 
 (defn stop! "Stops all matching jobs: they go to :on-dead. Returns their number." [^Space space template reason]
@@ -440,7 +440,7 @@
               ^"[Ldev.tuplet.Event$Kind;" (constants Event$Kind kinds)))))
 
 (defn view
-  "Returns a local copy of all matches that follows the space. `get` finds a tuple by (key-of tuple),
+  "Returns a live local copy of the ready and claimed matches. `get` finds a tuple by (key-of tuple),
   and `deref` returns a map of all."
   ^AutoCloseable [^Space space template key-of]
   (let [key-in #(key-of (<-tuple %))
@@ -457,7 +457,7 @@
       (close [_] (.close view)))))
 
 (defn schedule!
-  "Lets the servers write a tuple again and again. `every` is an interval, or a cron expression in
+  "Schedules a recurring write of a tuple. `every` is an interval, or a cron expression in
   the time zone :zone, by default UTC. Returns the next run."
   ([space name every tuple] (schedule! space name every tuple nil))
   ([^Space space name every tuple options]

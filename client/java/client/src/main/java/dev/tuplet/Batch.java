@@ -14,18 +14,18 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.BiConsumer;
 
 /**
- * The jobs of one call of a handler: see {@link Space#batchWorker}. When the handler returns, each
- * job is completed without results, unless the handler has set another outcome here.
+ * The jobs passed to one handler call: see {@link Space#batchWorker}. When the handler returns,
+ * each job is completed without results, unless the handler has set another outcome here.
  *
  * @param <T> the type of the tuples
  */
 public final class Batch<T extends Record> {
-  /** The function of a worker with batches. */
+  /** The handler of a batch worker. */
   @FunctionalInterface
   public interface Handler<T extends Record> {
     /**
-     * Does the work. If it throws, the jobs return in smaller batches, and only a job that fails
-     * alone counts an error. But a {@link Failure} with {@code retryIn} counts for each job.
+     * Does the work. If it throws, the jobs are retried in smaller batches, and only a job that
+     * fails alone counts an error. But a {@link Failure} with {@code retryIn} counts for each job.
      */
     void handle(Batch<T> batch) throws Exception;
   }
@@ -79,12 +79,12 @@ public final class Batch<T extends Record> {
     return claims.stream().map(Claim::tuple).toList();
   }
 
-  /** Sets the results that a job writes when the handler has returned. */
+  /** Sets the results that a job writes when the handler returns. */
   public void complete(Claim<T> claim, List<? extends Record> results) {
     this.results.put(claim, results == null ? List.of() : new ArrayList<>(results));
   }
 
-  /** Lets a job fail when the handler has returned. */
+  /** Fails a job when the handler returns. */
   public void fail(Claim<T> claim, Throwable error) {
     errors.put(claim, error);
   }

@@ -28,7 +28,7 @@ import java.util.function.Function;
 
 /**
  * A claimed tuple. It stays in the space, but no other call can take it. The claim lasts until it
- * has an outcome or is closed. If the process dies, the tuple returns.
+ * has an outcome or is closed. If the process dies, the tuple is put back.
  *
  * @param <T> the type of the tuple
  */
@@ -38,7 +38,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   private static final int RESULTS_MAX = 10_000;
 
-  /** Why a job ends early: it was stopped, has failed for good, or has missed its deadline. */
+  /** Why a job ends early: it was stopped, failed permanently, or missed its deadline. */
   public enum Cause {
     STOPPED,
     FAILED,
@@ -48,7 +48,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
   /** The early end of a job. */
   public record Ending(Cause cause, String reason) {}
 
-  /** A step of an earlier attempt. One that is not done may still have had its effect. */
+  /** A step of an earlier attempt. Even if it is not done, it may have taken effect. */
   public record BegunStep(boolean isDone, Object result, String key) {}
 
   /**
@@ -110,12 +110,12 @@ public final class Claim<T extends Record> implements AutoCloseable {
     return template.decode(stored.getTuple());
   }
 
-  /** Returns the id of the tuple, which operators see. */
+  /** Returns the id of the tuple, as shown to operators. */
   public long id() {
     return stored.getTupleId();
   }
 
-  /** Returns a fencing token for other systems: each claim of the tuple has a higher one. */
+  /** Returns a fencing token for other systems: it increases with each claim of the tuple. */
   public long token() {
     return stored.getRevision();
   }
@@ -143,7 +143,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
     return Optional.of(new Ending(cause, ending.getReason()));
   }
 
-  /** Returns the steps of earlier attempts by name. In {@code onDead}, these are to be undone. */
+  /** Returns the steps of earlier attempts by name. In {@code onDead}, undo these steps. */
   public Map<String, BegunStep> steps() {
     var all = new LinkedHashMap<String, BegunStep>();
     for (var step : stored.getJob().getStepsList()) {
@@ -162,8 +162,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
   }
 
   /**
-   * Returns why the claim has ended too early, if it has. Its results are then rejected. The reason
-   * is usually {@code CLAIM_LOST}, {@code TUPLE_CANCELLED} or {@code TUPLE_STOPPED}.
+   * Returns why the claim was lost, if it was. Its results are then rejected. The reason is usually
+   * {@code CLAIM_LOST}, {@code TUPLE_CANCELLED} or {@code TUPLE_STOPPED}.
    */
   public Optional<TupletException> lost() {
     return Optional.ofNullable(loss.getNow(null));
@@ -175,16 +175,16 @@ public final class Claim<T extends Record> implements AutoCloseable {
   }
 
   /**
-   * Runs a step of the work, and stores its result. A retry of the work gets this result, and skips
-   * the step. If the process dies before the result is stored, the step runs again: pass the key to
-   * the other system, so that it recognizes the repetition.
+   * Runs a step, and stores its result. A retry of the job gets this result, and skips the step. If
+   * the process dies before the result is stored, the step runs again: pass the key to the other
+   * system as an idempotency key.
    *
    * <p>The result of a step is final. If it throws, nothing is stored, and other steps fail with
    * {@code STEP_FAILED} until it has succeeded. To undo earlier steps, let it return its failure.
    *
    * @param name 1 to 200 characters. Each step of a handler needs its own
    * @param type the class of the result, which can be any field of a tuple. Put a list or a map
-   *     into a record. The steps of a tuple can store 256 KiB together
+   *     into a record. The steps of a tuple can store 256 KiB in total
    * @throws Exception what the step has thrown
    */
   public <V> V step(String name, Class<V> type, Step<? extends V> step) throws Exception {
@@ -223,8 +223,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
   }
 
   /**
-   * Pauses the job without a worker. Leaves the handler with an Error: do not catch it. Later, any
-   * worker runs the handler from its start, so put all earlier effects into steps.
+   * Pauses the job without a worker. Exits the handler by throwing an Error: do not catch it.
+   * Later, any worker reruns the handler from the top, so put all earlier side effects into steps.
    */
   public void sleep(String name, Duration time) {
     steps.await(lasting(name, time));
@@ -270,21 +270,21 @@ public final class Claim<T extends Record> implements AutoCloseable {
     return Wait.newBuilder().setName(name).setUntil(date);
   }
 
-  /** Lets the claim time out this long from now. Does nothing if it has no timeout. */
+  /** Sets the claim to time out this long from now. Does nothing if it has no timeout. */
   public void extend(Duration timeout) {
     if (ended.isDone()) check();
     var item = Settlement.newBuilder().setExtend(Values.duration(timeout));
     if (options.hasTimeout()) Sender.join(send(item));
   }
 
-  /** Removes the tuple and writes up to 10,000 results, all or nothing. */
+  /** Atomically removes the tuple and writes up to 10,000 results. */
   public void complete(Record... results) {
     complete(Arrays.asList(results));
   }
 
   /**
-   * Removes the tuple and writes up to 10,000 results, all or nothing. Fails with {@code
-   * KEY_EXISTS} if another record has the unique key of a result: use {@link Transaction#put}.
+   * Atomically removes the tuple and writes up to 10,000 results. Fails with {@code KEY_EXISTS} if
+   * another record has the unique key of a result: use {@link Transaction#put}.
    */
   public void complete(List<? extends Record> results) {
     checkCount(results);
@@ -293,15 +293,15 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /**
    * Completes the claim in a {@linkplain Space#transact transaction}. The commit removes the tuple,
-   * unless the function has changed it. A conflict repeats only the function. After {@code
-   * CONDITION_FAILED} or {@code KEY_EXISTS}, the claim continues. In a worker, it waits like {@link
-   * #sleep}, and the handler returns no results afterwards.
+   * unless the function has changed it. A conflict reruns only the function. After {@code
+   * CONDITION_FAILED} or {@code KEY_EXISTS}, the claim stays open. In a worker, it waits like
+   * {@link #sleep}, and the handler must then return no results.
    */
   public void complete(Consumer<Transaction> body) {
     completeAndGet(Committer.returningNull(body));
   }
 
-  /** Like {@link #complete(Consumer)}, and returns what the last run has returned. */
+  /** Like {@link #complete(Consumer)}, and returns the function's result. */
   public <V> V completeAndGet(Function<Transaction, V> body) {
     if (steps.postponed != null) throw steps.postponed;
     check();
@@ -335,7 +335,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
   }
 
   /**
-   * Puts the tuple back, unless the claim has an outcome. Throws nothing. In a handler, it has no
+   * Puts the tuple back, unless the claim has an outcome. Never throws. In a handler, it has no
    * effect.
    */
   @Override

@@ -9,8 +9,8 @@ import java.util.function.Consumer;
 import java.util.regex.Pattern;
 
 /**
- * The fields, the key, the order and the limits of a tag, for {@link Space#define}. All options
- * combine.
+ * The fields, the key, the order and the limits of a tag, for {@link Space#define}. Options can be
+ * combined.
  *
  * <pre>{@code
  * Definition.of(User.class).key("id").unique();
@@ -39,8 +39,8 @@ public final class Definition {
   /**
    * Returns a definition without options. Each tag is the class of a record, or a first field. A
    * single record also names the fields, which the server then checks: only an Optional or an
-   * Object can be null. Several tags share one order and one limit, and must be together in the
-   * settings of the space.
+   * Object can be null. Several tags share one order and one limit, and must be co-located in the
+   * space's settings.
    */
   public static Definition of(Object... tags) {
     var encoded = dev.tuplet.v1.Definition.newBuilder();
@@ -50,7 +50,7 @@ public final class Definition {
     return new Definition(Arrays.asList(tags.clone()), encoded.build());
   }
 
-  /** Sets the up to 8 fields that say which tuples belong together. */
+  /** Sets the key: up to 8 fields that group the tuples. */
   public Definition key(String... fields) {
     var paths = Arrays.stream(fields).map(this::path).toList();
     return with(copy -> copy.clearKeyFields().addAllKeyFields(paths));
@@ -66,7 +66,7 @@ public final class Definition {
     return with(copy -> copy.setOrdered(true));
   }
 
-  /** The next job belongs to the key with the fewest running jobs. */
+  /** The next job comes from the key with the fewest running jobs. */
   public Definition fair() {
     return with(copy -> copy.setFair(true));
   }
@@ -78,7 +78,7 @@ public final class Definition {
     return with(copy -> copy.setForbidsSplit(!split));
   }
 
-  /** With {@link #fair}: sets the share of a key, by its first field, to 1 to 1,000. Default: 1. */
+  /** With {@link #fair}: weights a key, named by its first field, from 1 to 1,000. Default: 1. */
   public Definition weight(String key, int weight) {
     return with(copy -> copy.addWeightsBuilder().setKey(key).setWeight(weight));
   }
@@ -88,7 +88,7 @@ public final class Definition {
     return with(copy -> copy.setPriorityField(path(field)));
   }
 
-  /** Sets how many jobs can run at the same time, on all workers together. */
+  /** Sets how many jobs can run at the same time, across all workers. */
   public Definition concurrency(int total) {
     return with(copy -> copy.getConcurrencyBuilder().setTotal(positive("concurrency", total)));
   }

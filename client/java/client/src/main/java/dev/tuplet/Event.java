@@ -13,8 +13,8 @@ import java.time.Instant;
  *     SYNCED} and {@code RESTARTED}
  * @param old for {@code REPLACED}, the old tuple if it matches. Otherwise null
  * @param id the id of the tuple, which stays the same if it is replaced
- * @param reason for {@code FAILED} and {@code DEAD}, why the work has failed
- * @param at when it happened, by the clock of the servers
+ * @param reason for {@code FAILED} and {@code DEAD}, why the job failed
+ * @param at when it happened, by the servers' clock
  */
 public record Event<T extends Record>(
     Kind kind, T tuple, T old, long id, String reason, Instant at) {
@@ -24,13 +24,13 @@ public record Event<T extends Record>(
     WRITTEN,
     /** The tuple was taken. */
     TAKEN,
-    /** The tuple has returned after a take or a claim. */
+    /** The tuple was put back after a take or a claim. */
     RETURNED,
     /** The tuple has new content. */
     REPLACED,
-    /** The tuple's lease has ended. */
+    /** The tuple's lease expired. */
     EXPIRED,
-    /** A client has removed the tuple by its id, or by a write that replaces it. */
+    /** The tuple was cancelled or deleted, or a worker ended its job early. */
     CANCELLED,
     /** The tuple was claimed. */
     CLAIMED,
@@ -47,8 +47,8 @@ public record Event<T extends Record>(
     /** With {@link Subscription.From#ALL}: all present tuples were sent, and only events follow. */
     SYNCED,
     /**
-     * With {@link Subscription.From#ALL}: the servers no longer have the next events, so all tuples
-     * come again. Those that do not come before {@link #SYNCED} are gone.
+     * With {@link Subscription.From#ALL}: the servers no longer have the next events, so they
+     * resend all tuples. Tuples not resent before {@link #SYNCED} are gone.
      */
     RESTARTED
   }

@@ -7,7 +7,7 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 
 /**
- * An exception with which a handler says how its tuple is retried.
+ * Throw this in a handler to control how its tuple is retried.
  *
  * <p>Other exceptions have the same effect as {@code new Failure(text)}: the tuple is delayed by 1
  * s after the first failure, and twice as long after each subsequent one, up to 5 minutes. After 10
@@ -22,7 +22,7 @@ public final class Failure extends RuntimeException {
   private Duration retryIn;
   private boolean isFinal;
 
-  /** Creates a failure with a text for operators. */
+  /** Creates a failure with a message for operators. */
   public Failure(String reason) {
     super(reason);
   }

@@ -39,7 +39,7 @@ public abstract sealed class Grid extends Reads permits Space {
 
   /**
    * Sets the tuple of a unique key. Unless you pass a {@link Write} with a lease, it never expires,
-   * even if the old one had a lease. If the old one is claimed for 5 s, fails with {@code
+   * even if the old one had a lease. If the old one stays claimed for 5 s, fails with {@code
    * TUPLE_BUSY}.
    *
    * <p>A {@link Write} with a delay, which can be zero, debounces a job. It never waits: the record

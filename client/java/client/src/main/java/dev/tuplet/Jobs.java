@@ -15,7 +15,7 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 
-/** Stops and retries the jobs of a space, and finds those that have ended. */
+/** Stops and retries the jobs of a space, and finds finished ones. */
 public final class Jobs {
   /** How a job has ended. After FAILED and STOPPED, {@code onDead} has run. */
   public enum Outcome {
@@ -54,12 +54,12 @@ public final class Jobs {
     return space.call(request).getCancel().getCancelled();
   }
 
-  /** Gives new attempts to matches that are dead or wait for a retry. Returns their number. */
+  /** Retries matches that are dead or awaiting a retry. Returns their number. */
   public long redrive(Template<?> template) {
     return change(template, ChangeJobsRequest.newBuilder().setRetry(JobRetry.getDefaultInstance()));
   }
 
-  /** Gives new attempts to the job with this id, if it has failed. Returns whether it did. */
+  /** Retries the job with this id, if it has failed. Returns whether it did. */
   public boolean redrive(long id) {
     var read = ReadRequest.newBuilder().setTemplate(Template.of(Tuple.class).encoded);
     read.setTupleId(id).setFailed(true).addAllStates(Space.encode(State.DEAD, State.DELAYED));

@@ -104,7 +104,7 @@ public final class Match {
     return new Match(Matcher.newBuilder().setPrefix(encoded), Arrays.toString(prefix) + "*");
   }
 
-  /** Matches each of these values, up to 256. */
+  /** Matches any of these values, up to 256. */
   public static Match oneOf(Object... values) {
     var encoded = AnyOf.newBuilder().addAllValues(Values.encodeAll(Arrays.asList(values)));
     return new Match(Matcher.newBuilder().setAnyOf(encoded), "one of " + Arrays.toString(values));
@@ -170,7 +170,7 @@ public final class Match {
   private static Bound.Builder bound(Object value, boolean exclusive) {
     if (value instanceof BigDecimal)
       throw new IllegalArgumentException(
-          "a BigDecimal is stored as text, so "
+          "a BigDecimal is stored as a string, so "
               + value
               + " cannot be a bound; store a long, such as cents");
     return Bound.newBuilder().setValue(Values.encode(value)).setExclusive(exclusive);

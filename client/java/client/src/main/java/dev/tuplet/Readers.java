@@ -9,9 +9,9 @@ import java.time.Instant;
 import java.util.List;
 import java.util.Locale;
 
-/** The named readers of a space. Each event of a reader becomes a job, also if no program runs. */
+/** The named readers of a space. Each event of a reader becomes a job, even if no client runs. */
 public final class Readers {
-  /** A reader, about how many of its events are not done, and whether it has lost some. */
+  /** A reader, its approximate backlog of events, and whether it has lost any. */
   public record Reader(String name, long events, boolean isOverflowed) {}
 
   private record Details(long id, String reason, Instant at) {}

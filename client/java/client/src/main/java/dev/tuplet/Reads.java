@@ -15,7 +15,7 @@ import java.util.Optional;
 
 /**
  * The reads that a {@link Space} and a {@link Transaction} have in common. They find tuples in all
- * states but handed. To find fewer, pass their states, which only a space accepts.
+ * states but handed. On a space, pass states to narrow the search.
  */
 public abstract sealed class Reads permits Grid, Transaction {
   /** A response holds up to this many tuples. A higher limit asks for all matches, or an error. */
@@ -40,7 +40,7 @@ public abstract sealed class Reads permits Grid, Transaction {
     return getMany(tag, Collections.singletonList(key)).get(0);
   }
 
-  /** Like {@link #get(Class, Object)}, for each of up to 1,000 keys at the same moment. */
+  /** Like {@link #get(Class, Object)}, but reads up to 1,000 keys atomically. */
   public <T extends Record> List<Optional<T>> getMany(Class<T> type, List<?> keys) {
     return getMany(type, type, keys);
   }
@@ -78,7 +78,7 @@ public abstract sealed class Reads permits Grid, Transaction {
     return (Number) aggregate(AggregateKind.AGGREGATE_KIND_SUM, template, field, states).get();
   }
 
-  /** Like {@link #sum}, for the lowest value other than null, as in {@link Tuple#fields}. */
+  /** Like {@link #sum}, for the lowest non-null value, typed as in {@link Tuple#fields}. */
   public Optional<Object> min(Template<?> template, String field, State... states) {
     return aggregate(AggregateKind.AGGREGATE_KIND_MIN, template, field, states);
   }

@@ -10,9 +10,9 @@ import java.util.List;
 import java.util.Optional;
 import java.util.TreeMap;
 
-/** The schedules of a space, with which the servers write a tuple again and again. */
+/** The schedules of a space. Each makes the servers write a tuple repeatedly. */
 public final class Schedules {
-  /** A schedule. Either {@code every} or {@code cron} is null, and {@code next} if it is paused. */
+  /** A schedule. Either {@code every} or {@code cron} is null. {@code next} is null if paused. */
   public record Schedule(
       String name, Duration every, String cron, String zone, Tuple tuple, Instant next) {}
 

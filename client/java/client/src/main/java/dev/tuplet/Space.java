@@ -25,10 +25,10 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 
 /**
- * A tuple space. All methods can be called from any thread, also from virtual ones.
+ * A tuple space. All methods can be called from any thread, including virtual threads.
  *
- * <p>A tuple is a record of your own, or a {@link Tuple}. It has up to 64 fields, together up to 1
- * MiB. A call that fails throws {@link TupletException}.
+ * <p>A tuple is a record of your own, or a {@link Tuple}. It has up to 64 fields and 1 MiB in
+ * total. A call that fails throws {@link TupletException}.
  *
  * <p>An interrupt ends a call that waits for a tuple, and the tuple stays in the space. Other calls
  * finish first, so that you know their outcome. In a thread that is already interrupted, they fail
@@ -52,17 +52,13 @@ public final class Space extends Grid {
 
   /**
    * Writes a tuple, or a {@link Write}. When this returns, it is on disk on a majority of replicas.
-   * If the tag has a unique key that another tuple has, fails with {@code KEY_EXISTS}: see {@link
-   * #put}.
+   * If another tuple has the same unique key, fails with {@code KEY_EXISTS}: see {@link #put}.
    */
   public void write(Record tuple) {
     call(writing(tuple));
   }
 
-  /**
-   * Like {@link #write}, without blocking. Writes that are in flight together can happen in any
-   * order.
-   */
+  /** Like {@link #write}, without blocking. Concurrent writes can take effect in any order. */
   public CompletableFuture<Void> writeAsync(Record tuple) {
     Committer.checkOutside(this);
     return async(send(writing(tuple), Duration.ZERO, sender.timeout), reply -> null);
@@ -158,7 +154,8 @@ public final class Space extends Grid {
 
   /**
    * Starts a worker, which claims matching tuples and calls the handler for each. If the process
-   * dies, another worker gets the tuple. Lost connections and restarts of servers only pause it.
+   * dies, another worker gets the tuple. Lost connections and server restarts only pause the
+   * worker.
    */
   public <T extends Record> Worker worker(
       Template<T> template, WorkerOptions options, Handler<T> handler) {
@@ -166,8 +163,8 @@ public final class Space extends Grid {
   }
 
   /**
-   * Starts a worker that calls {@code onDead} instead of the handler for a job that has failed for
-   * good, was stopped or has missed its deadline. {@link Claim#steps} has the steps to undo. If
+   * Starts a worker that calls {@code onDead} instead of the handler for a job that failed
+   * permanently, was stopped or missed its deadline. {@link Claim#steps} has the steps to undo. If
    * {@code onDead} throws, it runs again. Give it to all workers of these jobs.
    */
   public <T extends Record> Worker worker(
@@ -198,16 +195,16 @@ public final class Space extends Grid {
     return jobs().change(template, request.setCancel(Cancellation.getDefaultInstance()));
   }
 
-  /** Removes the tuple with this id, also if it is claimed. Returns whether it did. */
+  /** Removes the tuple with this id, even if it is claimed. Returns whether it did. */
   public boolean cancel(long id) {
     var request = CancelRequest.newBuilder().setForce(Cancellation.getDefaultInstance());
     return call(request.setTupleId(id)).getCancel().getCancelled();
   }
 
   /**
-   * Runs a function as one transaction: all its reads and changes happen at one instant, wherever
+   * Runs a function as one transaction: all its reads and changes take effect atomically, wherever
    * the tuples are. If something that it has read changes before the commit, it runs again. So it
-   * must have no effects outside of {@code tx}, and cannot call this space.
+   * must have no side effects outside {@code tx}, and cannot call this space.
    *
    * <pre>{@code
    * space.transact(tx -> {
@@ -234,12 +231,12 @@ public final class Space extends Grid {
     transactAndGet(wait, Committer.returningNull(body));
   }
 
-  /** Like {@link #transact(Consumer)}, and returns what the last run has returned. */
+  /** Like {@link #transact(Consumer)}, and returns the function's result. */
   public <V> V transactAndGet(Function<Transaction, V> body) {
     return transactAndGet(Sender.FOREVER, body);
   }
 
-  /** Like {@link #transact(Duration, Consumer)}, and returns what the last run has returned. */
+  /** Like {@link #transact(Duration, Consumer)}, and returns the function's result. */
   public <V> V transactAndGet(Duration wait, Function<Transaction, V> body) {
     checkInterrupt();
     Consumer<dev.tuplet.v1.Transaction> commit = all -> Sender.join(commit(all, sender.timeout));
@@ -256,9 +253,9 @@ public final class Space extends Grid {
   }
 
   /**
-   * Calls the listener with what happens to matching tuples, in a thread of its own. No event after
-   * this call is missed or repeated, also after a lost connection. If the listener throws, the
-   * exception is logged, and the next event follows.
+   * Calls the listener with the events of matching tuples, in its own thread. No event after this
+   * call is missed or repeated, even after a lost connection. If the listener throws, the exception
+   * is logged, and the next event follows.
    *
    * @param kinds the events to send. Default: all. With {@code From.ALL}, the listener always gets
    *     {@code PRESENT}, {@code SYNCED} and {@code RESTARTED}. With only {@code PRESENT}, the
@@ -273,7 +270,7 @@ public final class Space extends Grid {
     return new Subscription(this, template, from, raw, kinds).start(false);
   }
 
-  /** Returns a complete local copy of all matches, which follows the space. */
+  /** Returns a live local copy of the matches: see {@link View}. */
   public <K, T extends Record> View<K, T> view(Template<T> template, Function<T, K> key) {
     return view(template, key, (tuple, old) -> {});
   }

@@ -1,12 +1,12 @@
 package dev.tuplet;
 
-/** The states of a tuple, by which reads and counts can select. */
+/** The states of a tuple. Reads and counts can filter by them. */
 public enum State {
   /** Any client can take it, when the order and the limits of its tag allow that. */
   READY,
-  /** A client has taken it, and has not confirmed that yet. */
+  /** A client has taken it, but has not acknowledged it yet. */
   HANDED,
-  /** A worker or a transaction has it. */
+  /** A worker or a client holds a claim on it. */
   CLAIMED,
   /** It was written with a delay, or waits for its next attempt. */
   DELAYED,

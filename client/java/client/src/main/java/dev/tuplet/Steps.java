@@ -183,7 +183,7 @@ final class Steps {
 
   private Postponed endWith(Wait.Builder wait, int ownSteps) {
     if (claim.worker == null || running.getReadLockCount() > ownSteps)
-      throw new IllegalStateException("only the handler of a worker can wait, and not in a step");
+      throw new IllegalStateException("a job can wait only in a worker, and not during a step");
     claim.end(Settlement.newBuilder().setWaitFor(wait));
     return postpone(ClaimRelease.newBuilder());
   }
@@ -213,7 +213,7 @@ final class Steps {
   private Step begin(String name, Wait wait) {
     var step = "step \"" + name + "\"";
     if (name.isEmpty() || name.length() > 200)
-      throw new Failure("the name of " + step + " needs 1 to 200 characters").noRetry();
+      throw new Failure("the name of " + step + " must have 1 to 200 characters").noRetry();
     if (postponed != null) throw postponed;
     claim.check();
     if (!begun.add(name))

@@ -19,7 +19,7 @@ import java.util.function.Consumer;
 
 /**
  * A stream of events that continues after a lost connection: see {@link Space#notify(Template,
- * From, Consumer, Event.Kind...)}. It reads as fast as its listener.
+ * From, Consumer, Event.Kind...)}. It reads at the pace of its listener.
  */
 public final class Subscription implements AutoCloseable {
   /** Where a subscription begins. */
@@ -28,7 +28,7 @@ public final class Subscription implements AutoCloseable {
     NOW,
     /** With the tuples that are in the space, as {@link Event.Kind#PRESENT}. */
     ALL,
-    /** With the oldest events that the servers keep, usually those of 10 minutes. */
+    /** With the oldest events that the servers keep, usually the last 10 minutes. */
     OLDEST
   }
 
@@ -118,7 +118,7 @@ public final class Subscription implements AutoCloseable {
       }
     } catch (Throwable error) {
       if (!isClosed && !begun.completeExceptionally(error)) {
-        Sender.LOG.log(Level.ERROR, "the subscription to " + template + " has ended: " + error);
+        Sender.LOG.log(Level.ERROR, "the subscription to " + template + " failed: " + error);
         ended.completeExceptionally(error);
       }
     } finally {

@@ -48,8 +48,8 @@ public final class Template<T extends Record> {
   }
 
   /**
-   * Matches all tuples of a record: those with its {@link Tag} and its components. A newer program
-   * can have added fields at the end, and an older tuple can lack the last Optional ones.
+   * Matches all tuples of a record: those with its {@link Tag} and its components. A tuple can have
+   * additional fields at the end, or lack trailing Optional ones.
    */
   public static <T extends Record> Template<T> of(Class<T> type) {
     if (type == Tuple.class) return new Template<>(type, List.of(List.of(Match.rest())));
@@ -105,7 +105,7 @@ public final class Template<T extends Record> {
   }
 
   /**
-   * Returns a copy with which reads, takes and claims find the lowest value of a field first. Among
+   * Returns a copy that makes reads, takes and claims find the lowest value of a field first. Among
    * equal values, the oldest tuple comes first.
    *
    * @param field a component such as {@code score}, a position such as {@code 2}, or a path into a

@@ -9,7 +9,7 @@ import java.util.List;
 import java.util.regex.Pattern;
 
 /**
- * A real server for your tests, on a free port and in a temporary folder. It ends with the JVM.
+ * A real server for your tests, on a free port and in a temporary folder. It exits with the JVM.
  * Runs the program in the system property {@code tuplet.command}, or else {@code tuplet}.
  */
 public final class TestServer implements AutoCloseable {

@@ -15,9 +15,9 @@ import java.util.Optional;
  * One run of the function of {@link Space#transact}. Its reads see its earlier changes. Changes are
  * only collected, and take effect at the commit. Use it only in the thread of that function.
  *
- * <p>After a conflict, and to wait, a method leaves the function with an Error. {@code catch
- * (Exception e)} lets it pass. If you catch it anyway, the run is still discarded. Such a run can
- * read tuples from different instants, but its result or exception never reaches the caller.
+ * <p>To wait, or after a conflict, a method throws an Error, which {@code catch (Exception e)} does
+ * not catch. If you catch it anyway, the run is still discarded. Such a run can see inconsistent
+ * reads, but its result or exception never reaches the caller.
  */
 public final class Transaction extends Reads {
   /** Leaves the function of a run that is discarded. */
@@ -140,8 +140,8 @@ public final class Transaction extends Reads {
   }
 
   /**
-   * Completes a claim of this space at the commit, such as that of a resource which was claimed for
-   * slow work. Its tuple is removed, unless the transaction changes it.
+   * Completes a claim of this space at the commit, such as a claim on a resource for slow work. Its
+   * tuple is removed, unless the transaction changes it.
    */
   public void complete(Claim<?> claim) {
     claim.check();
@@ -216,7 +216,7 @@ public final class Transaction extends Reads {
     if (thread != Thread.currentThread())
       throw TupletException.invalid(
           "the transaction has ended, or belongs to another thread",
-          "Use it only in the thread of its function, before that returns.");
+          "Use it only inside its function, on the same thread.");
     if (discarded != null) throw discarded;
   }
 }

@@ -74,7 +74,7 @@ public final class TupletClient implements AutoCloseable {
 
   /**
    * Closes the client. Calls that wait for a tuple fail with {@code CLIENT_CLOSED}, and others get
-   * 5 seconds to finish. Close workers before: otherwise their handlers are interrupted, and other
+   * 5 seconds to finish. Close workers first: otherwise their handlers are interrupted, and other
    * workers get the tuples.
    */
   @Override
@@ -82,7 +82,7 @@ public final class TupletClient implements AutoCloseable {
     sender.close();
   }
 
-  /** The settings of a client. Those that you do not set come from environment variables. */
+  /** The settings of a client. Unset ones come from environment variables. */
   public static final class Builder {
     private static final Pattern URL = Pattern.compile("tuplet(s?)://([^/?#\\s]+)/?");
     private static final Pattern ADDRESS =
@@ -171,8 +171,8 @@ public final class TupletClient implements AutoCloseable {
     }
 
     /**
-     * Sets how long a call can take, retries included, up to 240 seconds. The time that it waits
-     * for a tuple does not count. Default: 30 seconds.
+     * Sets how long a call can take, retries included, up to 240 seconds. Time spent waiting for a
+     * tuple does not count. Default: 30 seconds.
      */
     public Builder timeout(Duration timeout) {
       if (timeout.isNegative() || timeout.isZero() || timeout.compareTo(Sender.TIMEOUT_MAX) > 0)
@@ -183,8 +183,8 @@ public final class TupletClient implements AutoCloseable {
     }
 
     /**
-     * Sets after how long other clients get the jobs and claims of this one, if it has died or is
-     * cut off: 1 second to 1 hour. Default: 10 seconds.
+     * Sets how long this client keeps its jobs and claims if it dies or is cut off: 1 second to 1
+     * hour. Default: 10 seconds.
      */
     public Builder sessionLease(Duration lease) {
       if (lease.toSeconds() < 1 || lease.compareTo(Duration.ofHours(1)) > 0)
@@ -193,7 +193,7 @@ public final class TupletClient implements AutoCloseable {
       return this;
     }
 
-    /** Returns a client that connects with its first call, so the servers can still be away. */
+    /** Returns a client that connects on its first call, so the servers need not be up yet. */
     public TupletClient build() {
       return new TupletClient(sender());
     }
@@ -216,7 +216,7 @@ public final class TupletClient implements AutoCloseable {
       var text = url != null ? url : "tuplet://127.0.0.1";
       if (text.startsWith(".") || text.startsWith("/")) return folderSender(text);
       if (text.contains("@"))
-        throw new IllegalArgumentException("a URL can have no user or password; use a token");
+        throw new IllegalArgumentException("a URL must contain no user or password; use a token");
       var parts = URL.matcher(text);
       List<String> addresses =
           !parts.matches()
@@ -234,7 +234,7 @@ public final class TupletClient implements AutoCloseable {
       var mayConnect = LOOPBACK.asMatchPredicate().or(address -> isPrivate);
       if (!addresses.stream().allMatch(mayConnect))
         throw new IllegalArgumentException(
-            "use tuplets://... with a token, or others can read it; got " + text);
+            "cannot send a token without TLS; use tuplets://..., got " + text);
       if (hasTls && (cert == null) != (key == null))
         throw new IllegalArgumentException(
             "a client certificate needs its key: set both or neither");

@@ -81,8 +81,8 @@ public final class TupletException extends RuntimeException {
   }
 
   /**
-   * In a transaction, returns the template or the tuple whose condition has failed, as your program
-   * has passed it: for {@code CONDITION_FAILED}, {@code KEY_EXISTS} and {@code TUPLE_MISSING}.
+   * In a transaction, returns the template or the tuple whose condition failed, as you passed it:
+   * for {@code CONDITION_FAILED}, {@code KEY_EXISTS} and {@code TUPLE_MISSING}.
    */
   public Optional<Object> condition() {
     return Optional.ofNullable(condition);

@@ -135,7 +135,7 @@ final class Values {
         || !(raw.isPrimitive() || raw.isRecord() || raw.isEnum() || PARSERS.containsKey(raw))
             && Match.KINDS.keySet().stream().noneMatch(raw::isAssignableFrom))
       throw new IllegalArgumentException(
-          "cannot store " + component + " of the type " + type.getTypeName() + "; use " + TYPES);
+          "cannot store " + component + " of type " + type.getTypeName() + "; use " + TYPES);
   }
 
   static dev.tuplet.v1.Tuple encodeTuple(Record record) {

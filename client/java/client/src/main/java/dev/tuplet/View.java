@@ -18,8 +18,8 @@ import java.util.function.BiConsumer;
 import java.util.function.Function;
 
 /**
- * A local copy of all tuples that {@link Space#read} can find with a template. Reading it needs no
- * network call. A change arrives a few milliseconds after it was made.
+ * A local copy of the ready and claimed tuples that match a template. Reading it needs no network
+ * call. A change arrives a few milliseconds after it was made.
  *
  * <p>If the view cannot continue, for example because its space was dropped, its methods throw
  * {@link TupletException}. A tuple that does not fit its record is logged and left out.
@@ -73,7 +73,7 @@ public final class View<K, T extends Record> implements AutoCloseable {
     return List.copyOf(byKey.getOrDefault(key, Collections.emptyNavigableMap()).values());
   }
 
-  /** Returns all tuples, in no order. */
+  /** Returns all tuples, in no particular order. */
   public List<T> values() {
     check();
     return byId.values().stream().map(Entry::tuple).toList();
@@ -86,14 +86,14 @@ public final class View<K, T extends Record> implements AutoCloseable {
   }
 
   /**
-   * Returns how old the copy can be: up to 5 seconds while nothing changes, and more without a
-   * server.
+   * Returns how stale the copy can be: up to 5 seconds while nothing changes, and more if no server
+   * is reachable.
    */
   public Duration age() {
     return Duration.ofNanos(System.nanoTime() - subscription.heardNanos);
   }
 
-  /** Ends the view. It keeps its tuples, but they no longer change. */
+  /** Closes the view. It keeps its tuples, but they no longer change. */
   @Override
   public void close() {
     subscription.close();

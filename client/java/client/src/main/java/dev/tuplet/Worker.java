@@ -18,7 +18,7 @@ import java.util.function.Function;
 /**
  * A running worker: see {@link Space#worker(Template, WorkerOptions, Handler)}.
  *
- * <p>A program that does nothing else waits for it, and lets the running handlers finish on
+ * <p>If your program does nothing else, wait for the worker, and let the running handlers finish on
  * SIGTERM:
  *
  * <pre>{@code
@@ -82,16 +82,16 @@ public final class Worker implements AutoCloseable {
   }
 
   /**
-   * Waits until the worker has ended. Throws {@link TupletException} if it cannot continue, for
-   * example because its space does not exist.
+   * Waits until the worker exits. Throws {@link TupletException} if it cannot continue, for example
+   * because its space does not exist.
    */
   public void await() throws InterruptedException {
     Sender.await(done.thenCompose(nothing -> streamEnded));
   }
 
   /**
-   * Gets no more jobs. Waits for the running handlers, however long they take, and then up to
-   * one session lease for their results. Does not wait in a handler, or after an interrupt.
+   * Stops claiming jobs. Waits for the running handlers, however long they take, and then up to one
+   * session lease for their results. Does not wait in a handler, or after an interrupt.
    */
   @Override
   public void close() {
@@ -139,7 +139,7 @@ public final class Worker implements AutoCloseable {
     sender.onClose.remove(onClientClose);
     if (error == null) streamEnded.complete(null);
     else if (streamEnded.completeExceptionally(error))
-      Sender.LOG.log(Level.ERROR, "the worker for " + template + " has ended: " + error);
+      Sender.LOG.log(Level.ERROR, "the worker for " + template + " failed: " + error);
     interruptAll("the worker has ended");
     threads.shutdown();
     if (batches.isEmpty()) done.complete(null);

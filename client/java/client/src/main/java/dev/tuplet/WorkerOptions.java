@@ -46,13 +46,13 @@ public final class WorkerOptions {
     return with(start -> start.getClaimOptionsBuilder().setTimeout(Values.duration(timeout)));
   }
 
-  /** Sets after how many errors a job is dead, up to 250. 0: never. Default: as in the space. */
+  /** Makes a job dead after this many errors, up to 250. 0: never. Default: as in the space. */
   public WorkerOptions maxErrors(int count) {
     int limit = count == 0 ? NO_LIMIT : checked("maxErrors", count, 250);
     return with(start -> start.getClaimOptionsBuilder().setErrorsMax(limit));
   }
 
-  /** Sets after how many crashes a job is dead, up to 250. 0: never. Default: usually 30. */
+  /** Makes a job dead after this many crashes, up to 250. 0: never. Default: usually 30. */
   public WorkerOptions maxCrashes(int count) {
     int limit = count == 0 ? NO_LIMIT : checked("maxCrashes", count, 250);
     return with(start -> start.getClaimOptionsBuilder().setCrashesMax(limit));

@@ -21,7 +21,7 @@ public record Write(Record tuple, Duration lease, Duration delay, Duration maxDe
     Objects.requireNonNull(tuple, "expected a tuple, got null");
   }
 
-  /** Returns a write without a lease and a delay. */
+  /** Returns a write with no lease or delay. */
   public static Write of(Record tuple) {
     return tuple instanceof Write write ? write : new Write(tuple, null, null, null);
   }

@@ -21,7 +21,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param key a file with its key
  * @param serverName the name in the servers' certificates
  * @param timeout how long a call can take
- * @param sessionLease after how long other workers get the jobs of this process, if it has died
+ * @param sessionLease how long until other workers get this process's jobs if it dies
  */
 @ConfigurationProperties("tuplet")
 public record TupletProperties(

@@ -10,8 +10,8 @@ import java.lang.annotation.Target;
  * Runs a method of a bean as the {@link dev.tuplet.Handler} of a worker.
  *
  * <p>Its parameter is a record, such as {@code Order}, or a {@code Claim<Order>}. The worker gets
- * all tuples of this record. The method returns nothing, a record, or a list of records. They are
- * written when the claimed tuple is removed, all or nothing. If it throws, the tuple is retried.
+ * all tuples of this record. The method returns nothing, a record, or a list of records. One atomic
+ * commit writes them and removes the claimed tuple. If the method throws, the tuple is retried.
  *
  * <p>All attributes can contain placeholders, such as <code>${shop.workers}</code>.
  */
@@ -19,7 +19,7 @@ import java.lang.annotation.Target;
 @Retention(RetentionPolicy.RUNTIME)
 @Target(ElementType.METHOD)
 public @interface TupletWorker {
-  /** Returns the name of the space. Default: that of the property {@code tuplet.space}. */
+  /** Returns the name of the space. Default: the property {@code tuplet.space}. */
   String space() default "";
 
   /** Returns how many calls of the method can run at the same time. */
@@ -28,6 +28,6 @@ public @interface TupletWorker {
   /** Returns how long a call of the method can take, such as {@code 5m}. Default: no limit. */
   String claimTimeout() default "";
 
-  /** Returns after how many errors a tuple is dead. 0: never. Default: the limit of the space. */
+  /** Returns how many errors make a tuple dead. 0: no limit. Default: the space's limit. */
   String maxErrors() default "";
 }
