@@ -121,7 +121,7 @@ const securityOptions = [
   [
     '--expose-token',
     '',
-    'send the token without encryption, for networks that encrypt connections themselves',
+    'send the token without encryption, if the network already encrypts traffic',
   ],
 ] as const;
 

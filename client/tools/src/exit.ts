@@ -23,7 +23,7 @@ Exit codes:
   1   failed; for a server, a restart may help
   2   invalid command line
   3   nothing matched
-  4   no answer, or it is unknown whether the operation happened
+  4   no answer, or the outcome of the operation is unknown
   78  the server cannot run, and a restart does not help: correct its options, data or certificates`;
 
 /** Thrown for a command line that has valid syntax but makes no sense. */

@@ -52,7 +52,7 @@ export function addClientPortOptions(command: Command): Command {
     )
     .option(
       '--admin-token-file <file>',
-      'turn access control on: clients need a token or certificate of a user (see `tuplet user --help`). The token in this file allows everything. Use the same file on all nodes',
+      'turn access control on: clients need a token or certificate of a user (see `tuplet user --help`). The token in this file has admin rights. Use the same file on all nodes',
     )
     .option(
       '--jwt-keys <file or URL>',

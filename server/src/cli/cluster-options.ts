@@ -59,7 +59,7 @@ function addPlaceOptions(command: Command): Command {
     )
     .option(
       '--initial-members <list>',
-      '1=host:port,2=host:port,...: the first nodes of a cluster, with their addresses for other nodes. Keep it in the command: an initial member with an empty folder joins the existing cluster',
+      '1=host:port,2=host:port,...: the first nodes of a cluster, with their peer addresses. Keep it in the command: an initial member with an empty folder joins the existing cluster',
       initialMembersArgument,
     )
     .option(
@@ -79,7 +79,7 @@ function addPlaceOptions(command: Command): Command {
     )
     .option(
       '--zone <name>',
-      'where the node is; replicas of a partition are spread over zones',
+      'zone that the node runs in; replicas of a partition are spread over zones',
       nameArgument,
     )
     .option(
@@ -94,7 +94,7 @@ function addPeerOptions(command: Command): Command {
   return command
     .option(
       '--listen-peer <host:port>',
-      'address to listen at for other nodes (default: its address in --initial-members)',
+      'address to listen on for other nodes (default: its address in --initial-members)',
       listenArgument,
     )
     .option(
@@ -126,7 +126,7 @@ function addPeerOptions(command: Command): Command {
     )
     .option(
       '--insecure',
-      'accept ports without protection: without --tls-ca, anyone who can reach --listen-peer can act as a node; without TLS and access control for clients, anyone who can reach --listen can do everything',
+      'allow unprotected ports: without --tls-ca, anyone who can reach --listen-peer can act as a node; without TLS and access control for clients, anyone who can reach --listen can do everything',
     );
 }
 

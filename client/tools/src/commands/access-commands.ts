@@ -86,7 +86,7 @@ function addRoles(role: Command): void {
     `add rights to a role: ${rightNames.join(', ')} in a space (jobs) or in all spaces with a prefix (jobs/*), or admin for everything`,
     [
       "role grant worker take,write 'jobs/*'",
-      "role grant viewer observe '*'    # sees numbers of all spaces, but no tuples",
+      "role grant viewer observe '*'    # sees statistics of all spaces, but no tuples",
       'role grant operator admin',
     ],
     ({ roles }, name: string, rights: string, spaces: string | undefined) => ({
@@ -197,7 +197,7 @@ function addTokens(token: Command): void {
   )
     .option(
       '--expires <duration>',
-      'when it becomes invalid, such as 90d (default: never)',
+      'lifetime of the token, such as 90d (default: never)',
       parseLimit,
     )
     .addHelpText(

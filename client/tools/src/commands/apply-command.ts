@@ -30,9 +30,9 @@ The file is YAML or JSON:
     resizer: { roles: [worker] }
 
 The settings of a space are the options of \`tuplet space create\`: maxTuples, maxBytes, maxWriteRate,
-maxReaderBytes, keepDone, maxDoneBytes, maxErrors, tupleBytesMax, like and together. What the file does not
-name stays as it is, and no space, role or user is deleted. Only the quotas, the history and the definitions
-of a space can be changed. If another of its settings differs, the command names the line and changes nothing.
+maxReaderBytes, keepDone, maxDoneBytes, maxErrors, tupleBytesMax, like and together. Anything the file
+omits is left unchanged, and no space, role or user is deleted. Only the quotas, the history and the definitions
+of a space can be changed. If any other setting differs, the command reports the line and changes nothing.
 
 A definition has key, unique, ordered, fair, weights, priority, concurrency and rate: see \`tuplet define\`. It
 replaces all options of its tag, and gets the next version. \`mail: {}\` makes a tag plain.
@@ -48,14 +48,14 @@ export function addApply(
   program: Command,
   loadServer: () => Promise<{ readonly serverChecks: ServerChecks }>,
 ): void {
-  clientCommand(program, 'apply', 'create and change spaces, roles and users as in a file')
+  clientCommand(program, 'apply', 'create or update spaces, roles and users from a file')
     .option('-f, --file <files...>', 'files to apply; - for standard input')
     .option('--dry-run', 'show the changes, but do not make them')
     .addOption(
-      new Option('--show', 'print the current spaces, roles and users as such a file').conflicts([
-        'file',
-        'dryRun',
-      ]),
+      new Option(
+        '--show',
+        'print the current spaces, roles and users in this file format',
+      ).conflicts(['file', 'dryRun']),
     )
     .addHelpText('after', help)
     .action(async (options: ApplyOptions, command: Command) => {

@@ -45,22 +45,23 @@ const changeNames = [
 ];
 
 const help = `
-Changes only the options that you name, and keeps all others. The change also applies to the tuples that are
-already there. It raises the version of the definition, so a program with the old one cannot undo it.
+Changes only the options that you pass. The change also applies to existing tuples.
+It raises the version of the definition, so a program with the old one cannot undo it.
 
 To remove an option, use --no-unique, --no-ordered, --no-fair or --no-priority, a limit of 0, or a weight of 1.
---reset removes all options that you do not name.
+--reset removes all options that you do not pass.
 
-Several tags share one order and one limit. They must be together: see --together of \`tuplet space create NAME\`.
+If you name several tags, they share one order and one limit. They must be co-located: see
+\`tuplet space create NAME --together\`.
 A field is a name or a position: the tag is field 0. Its kind is bool, int, number, string, bytes, timestamp,
-list, record or any. Pass the private key of --cert in TUPLET_KEY.
+list, record or any. Here, --key is the tag's key, so pass the private key of --cert in TUPLET_KEY.
 ${examples(
   'define                                 # list the definitions of the space',
   'define user --key 1 --unique           # for put, get and delete',
   "define seat --fields 'id:int,state:free|sold,note:string|null' --key id --unique",
   'define webhook --key 1 --ordered --rate-per-key 5/s',
   'define webhook --concurrency 50        # the key, the order and the rate stay',
-  'define webhook --rate-per-key 0        # no rate limit any more',
+  'define webhook --rate-per-key 0        # remove the rate limit',
   'define webhook --reset                 # a plain tag again',
   'define mail --key 1.tenant --fair --weight acme=3',
 )}`;
@@ -73,21 +74,21 @@ export function addDefine(program: Command): void {
     hasKeyFile: false,
   })
     .option('--fields <list>', 'the names and kinds of all fields after the tag', parseFieldList)
-    .option('--key <fields>', 'which tuples belong together: id, 1,2 or 4.email', (text) =>
+    .option('--key <fields>', 'the fields of the key: id, 1,2 or 4.email', (text) =>
       text.split(',').map(parseField),
     )
     .option('--unique', 'at most one tuple for each key')
     .option('--ordered', 'the jobs of a key run one at a time, the oldest first')
-    .option('--fair', 'the next job belongs to the key with the fewest running jobs')
+    .option('--fair', 'serve the key with the fewest running jobs first')
     .option('--weight <key=n>', 'with --fair: the share of a key; may be repeated', addWeight)
     .option('--priority <field>', 'jobs with a higher number in this field run first', parseField)
-    .option('--split', 'let the tag split between its keys when it is busy or large')
+    .option('--split', 'let a busy or large tag split across partitions by key')
     .option('--no-split', 'keep the tag in one partition')
     .option('--concurrency <count>', 'how many jobs can run at the same time', parseCount(0))
     .option('--concurrency-per-key <count>', 'the same for each key', parseCount(0))
     .option('--rate <rate>', 'how many jobs can start within any period, such as 5/s', rate)
     .option('--rate-per-key <rate>', 'the same for each key', rate)
-    .option('--reset', 'remove all options that you do not name')
+    .option('--reset', 'remove all options that you do not pass')
     .addHelpText('after', help)
     .action((texts: string[], { key, ...options }: Omit<ClientOptions, 'key'> & Changes) =>
       run(options, (session) => define(session, texts, { ...options, ...defined({ key }) })),

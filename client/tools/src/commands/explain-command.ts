@@ -34,7 +34,7 @@ export function addExplain(program: Command): void {
   const command = clientCommand(
     program,
     'explain <template>',
-    'show what a template matches, or which conditions keep tuples out',
+    'show what a template matches, or why it matches nothing',
     { hasSpace: true },
   );
   addOrderOptions(command)
@@ -46,16 +46,16 @@ workers, says why it waits, and names the definitions whose order or limits can 
 
 Then shows which partitions a take asks, and how many ready tuples they compare to find all matches. A
 take stops at the first match. INDEX names the fields by which the tuples were found and sorted. Spaces
-with few tuples need no index. This part needs the rights of an administrator.
+with few tuples need no index. This part requires admin rights.
 
-If no ready tuple matches, it compares the 1,000 oldest ones that have the same first field, or any if
-there are none, and shows the conditions on which they fail, the nearest first.
+If no ready tuple matches, it checks the 1,000 oldest with the same tag (or with any tag, if there are
+none) and shows which conditions they fail, closest match first.
 
 Fields are counted from 0: the tag is field 0.
 ${examples(
   "explain 'job,?int,eu'",
   "explain 'player,...' --order-by 2 --descending",
-  `explain --space mail 'mail,"5"'    # finds out that the tuples have the number 5`,
+  `explain --space mail 'mail,"5"'    # shows that the tuples have the number 5`,
 )}`,
     )
     .action(

@@ -47,7 +47,7 @@ interface HistoryCommandOptions extends ClientOptions {
 }
 
 export function addHistory(program: Command): void {
-  const description = 'find jobs that have ended, the newest first';
+  const description = 'search finished jobs, newest first';
   clientCommand(program, 'history [template]', description, { hasSpace: true })
     .option(
       '--since <time>',
@@ -66,8 +66,8 @@ export function addHistory(program: Command): void {
     .addHelpText(
       'after',
       `
-The space must keep finished jobs: see --keep-done of \`tuplet space set\`. Up to ${storiesMax} jobs are shown with
-their attempts and steps. With -o json, each job is one line with everything that is known about it.
+The space must keep finished jobs: see \`tuplet space set --keep-done\`. Up to ${storiesMax} jobs are shown with
+their attempts and steps. With -o json, each job is one line with all its details.
 ${examples(
   "history --space shop 'order,17,...'",
   'history --space shop --containing olga@example.com --since 7d',

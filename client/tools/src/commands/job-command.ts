@@ -23,12 +23,12 @@ import { say } from '../terminal.ts';
 import { finishedJson, finishedStory } from './history-command.ts';
 
 export function addJob(program: Command): void {
-  clientCommand(program, 'job', 'show why a job waits, or how it has ended', { hasSpace: true })
+  clientCommand(program, 'job', 'show why a job is waiting, or how it ended', { hasSpace: true })
     .argument('<id>', 'the id of its tuple', parseCount(1))
     .addHelpText(
       'after',
       `
-\`tuplet write\` prints the id of a new job, and \`tuplet read -o json\` that of a match. A space without a
+\`tuplet write\` prints the id of a new job, and \`tuplet read -o json\` the ids of matches. A space without a
 history (--keep-done) forgets a finished job after 10 minutes, or sooner if it is busy.
 ${examples('job 17592186044417', 'job --space mail 17592186044417 -o json')}`,
     )

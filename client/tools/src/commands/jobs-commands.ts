@@ -55,18 +55,18 @@ export function addJobsCommands(program: Command): void {
 States:
   ready    can be taken or claimed, unless an order or a limit holds it back (\`tuplet explain\`)
   claimed  a worker has claimed it
-  delayed  becomes ready later: written with a delay, or waits for its next attempt
-  dead     has failed too often or for good; see \`tuplet redrive\` and \`tuplet cancel\`
+  delayed  becomes ready later: written with a delay, or waiting for a retry
+  dead     has failed too often or permanently; see \`tuplet redrive\` and \`tuplet cancel\`
   handed   taken, but not yet acknowledged
 
-Tuples that have failed are listed with the reason for their last failure, the dead ones first. ERRORS is how
-often a worker has reported an error, and CRASHES how often one has died, was cut off or took too long. In a
-space without a limit for errors (\`--max-errors 0\`), such as one for locks, a tuple whose worker
+Tuples that have failed are listed with the reason for their last failure, the dead ones first. ERRORS counts
+the errors that workers reported. CRASHES counts the times a worker died, lost its connection or timed out. In a
+space without an error limit (\`--max-errors 0\`), such as one for locks, a tuple whose worker
 has crashed is ready again and not listed.
 
 CLIENT is the worker's name: by default, its host name and process id. With access control, users without
-the right to observe see the id of the worker's session instead. Users with this right but without the
-right to read see only the number of tuples in each state.
+the observe right see the worker's session id instead. Users with the observe right but not the
+read right see only the number of tuples in each state.
 
 OLDEST is the time since the oldest tuple was written. If there are many tuples, only some of them
 are checked: "3h+" means that there may be older ones.

@@ -24,17 +24,13 @@ export function addKeyCommands(program: Command): void {
     );
   add(
     'put <tuple>',
-    'write a tuple in place of the one with the same key',
+    'write a tuple, replacing any with the same key',
     "put 'user,42,{name: Ann}'",
     "put --lease 30m 'session,f3a9,42'",
     "put --delay 5s --max-delay 1m 'index,home'    # debounces a job",
   )
     .option('--lease <duration>', 'delete the tuple after this time (default: never)', parseLimit)
-    .option(
-      '--delay <duration>',
-      'start the job over after this time, which can be 0',
-      parseDuration,
-    )
+    .option('--delay <duration>', 'restart the job after this time, which can be 0', parseDuration)
     .option(
       '--max-delay <duration>',
       'with --delay: start the job after this time at the latest, even if more puts follow',

@@ -10,7 +10,7 @@ import { exitCodes } from '../exit.ts';
 const answerMs = 5_000;
 
 export function addMcp(program: Command): void {
-  clientCommand(program, 'mcp', 'offer a space to an AI agent (Model Context Protocol)', {
+  clientCommand(program, 'mcp', 'expose a space to an AI agent (Model Context Protocol)', {
     hasSpace: true,
     hasOutput: false,
     limit: '',
@@ -22,7 +22,7 @@ Agents such as Claude Code, Claude Desktop and Cursor start this command themsel
 configuration:
   { "mcpServers": { "tuplet": { "command": "tuplet", "args": ["mcp", "--space", "default"] } } }
 
-The agent gets the rights of the token. When the agent ends, the tuples that it has claimed go to others.`,
+The agent gets the rights of the token. When the agent exits, its claims are released.`,
     )
     .action(async (options: ClientOptions) => {
       // Imported here because the other commands do not need them, and start faster without.

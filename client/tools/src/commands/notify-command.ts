@@ -53,10 +53,8 @@ export function addNotifyCommand(program: Command): void {
       `kinds of events: ${kinds.join(',')} (default: all)`,
       parseNames(kinds),
     )
-    .option('--past', 'begin with the events that the server still keeps')
-    .addOption(
-      new Option('-a, --all', 'begin with all tuples that are already there').conflicts('past'),
-    )
+    .option('--past', 'first replay the events that the server has retained')
+    .addOption(new Option('-a, --all', 'first list the existing tuples').conflicts('past'))
     .addOption(
       new Option(
         '--name <reader>',
@@ -70,8 +68,8 @@ Servers keep events for 10 minutes by default (\`tuplet serve --event-age\`).
 ${examples(
   "notify 'job,...'",
   "notify --past 'job,4711,...'    # what has happened to this job?",
-  "notify --all 'price,...'        # what is there, and what changes?",
-  "notify --name audit 'order,...' # also what has happened since the last run",
+  "notify --all 'price,...'        # existing tuples, then changes",
+  "notify --name audit 'order,...' # resume where the last run stopped",
   'notify -k taken,returned -o json',
   "notify -k failed,dead 'job,...'",
 )}`,

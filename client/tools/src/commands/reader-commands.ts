@@ -10,14 +10,14 @@ import { say } from '../terminal.ts';
 export function addReaderCommands(program: Command): void {
   const reader = program
     .command('reader')
-    .description('list and remove named readers, whose events the servers keep');
+    .description('list and remove named readers (durable subscriptions)');
   const listing = 'list the named readers of a space, and how far behind they are';
   clientCommand(reader, 'list', listing, { hasSpace: true })
     .addHelpText(
       'after',
       `
 An overflowed reader has lost events: remove it. To create a reader, use \`tuplet notify --name\`.
-Events are jobs with the tag tuplet/event and the reader's name, so all commands for jobs work on them.
+Events are jobs with the tag tuplet/event and the reader's name, so all job commands work on them.
 ${examples('reader list', 'reader list --space shop -o json', "read 'tuplet/event,billing,...'")}`,
     )
     .action(
@@ -31,7 +31,7 @@ ${examples('reader list', 'reader list --space shop -o json', "read 'tuplet/even
         ]);
       }),
     );
-  const removing = 'remove a named reader and the events that it has not handled';
+  const removing = 'remove a named reader and its unhandled events';
   clientCommand(reader, 'remove <name>', removing, { hasSpace: true, hasOutput: false })
     .addHelpText('after', examples('reader remove billing --space shop'))
     .action(

@@ -37,7 +37,7 @@ const cancelledStates = tupleStates.filter((state) => state !== 'handed');
 const retriedStates: readonly TupleState[] = ['dead', 'delayed'];
 
 export function addChangeCommands(program: Command): void {
-  const redrive = 'retry dead tuples (dead letters), and those that wait for their next attempt';
+  const redrive = 'retry dead tuples (dead letters), and those waiting for their next attempt';
   changeCommand(program, 'redrive', redrive)
     .addOption(statesOption(retriedStates, 'both'))
     .option('--delay <duration>', 'retry them after this time, such as 5m', parseDuration)
@@ -49,9 +49,9 @@ A tuple is dead after too many failures, or if its worker says that a retry woul
 ${examples(
   "redrive 'thumbnail,...'",
   "redrive 'pay,...' --failed-with 'connection reset' --since today --dry-run",
-  "redrive --limit 1 'thumbnail,...'    # only one of them",
-  "redrive 'order,...' --states delayed    # also begins each waitFor again",
-  "redrive --space mail '...'         # all of the space",
+  "redrive --limit 1 'thumbnail,...'       # only one of them",
+  "redrive 'order,...' --states delayed    # also restarts each waitFor",
+  "redrive --space mail '...'              # the whole space",
 )}`,
     );
   changeCommand(program, 'cancel', 'delete tuples in any state; this cannot be undone')

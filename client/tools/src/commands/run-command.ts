@@ -32,7 +32,7 @@ Each function that the file exports is a unit. It gets the space and the client,
   export const squares = (space) => space.worker(['square', t.int], ([, n]) => [['squared', n, n * n]]);
 
 Each unit has processes of its own. --min and --max apply to each unit. A process that is no longer
-needed finishes its jobs first, however long they take. One that dies is restarted after a growing pause.
+needed finishes its jobs first, however long they take. One that dies is restarted with backoff.
 
 SIGHUP loads new code. If that fails, the old processes continue.
 
@@ -41,8 +41,8 @@ return the unfinished ones to the space. This does not count as a failure of the
 
 To clean up after the workers of a process have stopped: process.once('beforeExit', () => pool.end())
 
-To scale, the command needs the right to read the jobs. With the right to observe, it leaves out those that
-an order or a limit holds back.
+Scaling requires the read right for the jobs. With the observe right, it ignores jobs that are held back
+by an order or a limit.
 ${examples(
   'run units.mjs',
   'run units.mjs --watch                       # for development',
@@ -59,10 +59,15 @@ export function addRun(program: Command): void {
     hasOutput: false,
     limit: '',
   })
-    .option('--min <count>', 'fewest processes; can be 0', parseCount(0, processesMax), 1)
+    .option(
+      '--min <count>',
+      'minimum number of processes; can be 0',
+      parseCount(0, processesMax),
+      1,
+    )
     .option(
       '--max <count>',
-      'most processes (default: the number of CPU cores)',
+      'maximum number of processes (default: the number of CPU cores)',
       parseCount(1, processesMax),
     )
     .addOption(duration('--max-wait <duration>', 'add processes if a job waits this long', '1s'))

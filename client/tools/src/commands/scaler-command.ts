@@ -17,15 +17,15 @@ interface ScalerCommandOptions extends ClientOptions {
 }
 
 const help = `
-Answers the triggers "external" and "external-push" of KEDA with the number of ready and claimed jobs.
-The metadata of a trigger says which:
+Answers KEDA's "external" and "external-push" triggers with the number of ready and claimed jobs.
+The trigger's metadata selects the jobs:
   scalerAddress: tuplet-scaler.default.svc:7490
   space: default
   template: mail,...
   jobsPerReplica: '10'
 
-The scaler needs the right to read these spaces. With the right to observe, it leaves out the jobs that an
-order or a limit holds back. Without --keda-tls, it answers any caller that reaches
+The scaler needs the read right in these spaces. With the observe right, it ignores jobs that are held back
+by an order or a limit. Without --keda-tls, it answers any caller that reaches
 its port. It only accepts templates with a tag and types, such as mail,?string,... Counts for other
 templates would reveal the content of jobs. List those that you need with --allow.
 ${examples('scaler --listen 0.0.0.0:7490 --keda-tls /etc/tuplet/keda', "scaler --listen 0.0.0.0:7490 --allow 'mail,urgent,...'")}`;
@@ -37,18 +37,18 @@ export function addScaler(program: Command): void {
   })
     .option(
       '-l, --listen <host:port>',
-      'address for KEDA; port 0: a free one',
+      'address for KEDA; port 0 picks a free port',
       parseListen,
       '127.0.0.1:7490',
     )
     .option(
       '--allow <template>',
-      'accept this template although it tests the content of jobs; may be repeated',
+      'accept this template even though it filters on job content; may be repeated',
       (text: string, before: readonly string[] = []) => [...before, text],
     )
     .option(
       '--keda-tls <folder>',
-      'use TLS with tls.crt and tls.key in this folder, and accept only callers with a certificate of its ca.crt',
+      'use TLS with tls.crt and tls.key in this folder, and accept only callers with a certificate signed by its ca.crt',
     )
     .addHelpText('after', help)
     .action((options: ScalerCommandOptions) =>

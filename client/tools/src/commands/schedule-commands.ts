@@ -11,7 +11,7 @@ import {
   type Writable,
 } from '@tuplet/client';
 import { timerMsMax } from '@tuplet/proto';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import {
   type ClientOptions,
   clientCommand,
@@ -38,7 +38,7 @@ const pauseTriesMax = 100;
 export function addScheduleCommands(program: Command): void {
   const schedule = program
     .command('schedule')
-    .description('write tuples at certain times, and manage such schedules');
+    .description('manage schedules, which write tuples at set times');
   addCreate(schedule);
   clientCommand(schedule, 'list', 'list the schedules of a space', { hasSpace: true })
     .addHelpText('after', examples('schedule list', 'schedule list --space jobs -o json'))
@@ -58,13 +58,17 @@ export function addScheduleCommands(program: Command): void {
 }
 
 function addRun(schedule: Command): void {
-  const description = 'write its tuple now, and show how the job ends';
+  const description = 'run a schedule now, and show the outcome of its job';
   clientCommand(schedule, 'run <name>', description, { hasSpace: true, hasOutput: false })
-    .option('--wait <duration>', 'how long to wait for the end of the job', parseDuration, 3_000)
+    .addOption(
+      new Option('--wait <duration>', 'how long to wait for the job to finish')
+        .argParser(parseDuration)
+        .default(3_000, '3s'),
+    )
     .addHelpText(
       'after',
       `
-Exits with 1 if the job is dead or cancelled. If it has not ended in time, says what it waits for.
+Exits with 1 if the job is dead or cancelled. If it does not finish in time, shows what it is waiting for.
 ${examples('schedule run sales', 'schedule run backup --wait 10m')}`,
     )
     .action((name: string, options: ClientOptions & { readonly wait: number }) =>

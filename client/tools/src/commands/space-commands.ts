@@ -60,7 +60,7 @@ function addStats(space: Command): void {
   clientCommand(
     space,
     'stats [name]',
-    'show how many tuples a space or each space has, and whether workers keep up',
+    'show tuple counts for one or all spaces, and whether workers are keeping up',
   )
     .addHelpText(
       'after',
@@ -224,7 +224,7 @@ function jsonOf(space: SpaceDescription): object {
 /** Adds the options for quotas. `description`: the meaning of 0 or a missing option. */
 function quotaOptions(command: Command, description: string): Command {
   return command
-    .option('--max-tuples <count>', `quota of tuples; ${description}`, parseCount(0))
+    .option('--max-tuples <count>', `maximum number of tuples; ${description}`, parseCount(0))
     .option(
       '--max-bytes <size>',
       `quota for the size of all tuples, such as 2GB; ${description}`,
@@ -232,7 +232,7 @@ function quotaOptions(command: Command, description: string): Command {
     )
     .option(
       '--max-write-rate <count>',
-      `quota of tuples written per second; ${description}`,
+      `maximum tuples written per second; ${description}`,
       parseCount(0),
     )
     .option(

@@ -41,7 +41,7 @@ const pollMs = 500;
 const answerMsMin = 1_000;
 
 const help = `
-Problems come first, the most urgent on top, each with the command that helps. CAN STOP says whether every
+Problems come first, the most urgent on top, each with a suggested command. CAN STOP says whether every
 partition keeps a majority without the node. \`tuplet top\` has this column too, and names slow nodes and
 stuck jobs.
 ${examples(
@@ -58,14 +58,14 @@ Exits with 1 when there are problems; with --can-stop, when the node must keep r
 export function addStatus(cluster: Command): void {
   const wait = new Option(
     '--wait [duration]',
-    'wait until the cluster is healthy, or the node can be stopped; up to this long',
+    'wait until the cluster is healthy, or the node can be stopped, for at most this long',
   );
   clientCommand(cluster, 'status', 'show problems, nodes and partitions of the cluster')
     .option('-g, --groups', 'list every partition, with its busiest and largest tags', false)
     .option('--nodes', 'list every node of a machine, not only those with problems')
     .option(
       '--can-stop <node>',
-      'only answer whether a node or a machine can be stopped without an outage',
+      'only check whether a node or a machine can be stopped without an outage',
     )
     .addOption(wait.argParser(parseDuration).preset('5m'))
     .addHelpText('after', help)

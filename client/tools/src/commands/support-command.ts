@@ -5,7 +5,7 @@ import {
   type SpaceDescription,
   TupletError,
 } from '@tuplet/client';
-import { type Command, InvalidArgumentError } from 'commander';
+import { type Command, InvalidArgumentError, Option } from 'commander';
 import {
   type ClientOptions,
   clientCommand,
@@ -32,8 +32,8 @@ const nodeMsMax = 15_000;
 const help = `
 Prints the state of the cluster, the load of the spaces, the calls that wait, and some samples of \`tuplet top\`;
 and from each node its configuration, metrics, and latest log lines. The text contains names and addresses, but
-no tuples, tokens, keys or passwords. Templates and groups of tags only show the kinds of their values. What is
-missing, for example because a node is down, is marked.
+no tuples, tokens, keys or passwords. Templates and groups of tags only show the kinds of their values. The report
+marks any missing data, such as that of a node that is down.
 ${examples(
   'support > support.txt',
   'support --duration 5m | gzip > slow-writes.txt.gz',
@@ -41,10 +41,14 @@ ${examples(
 )}`;
 
 export function addSupport(program: Command): void {
-  const limit = 'give up after this time without progress, and that of --duration';
+  const limit = 'give up after this time without progress, in addition to --duration';
   const description = 'print diagnostics of all nodes, for a bug report';
   clientCommand(program, 'support', description, { hasOutput: false, limit })
-    .option('--duration <duration>', 'how long to take samples', parseSampling, 10_000)
+    .addOption(
+      new Option('--duration <duration>', 'how long to take samples')
+        .argParser(parseSampling)
+        .default(10_000, '10s'),
+    )
     .addHelpText('after', help)
     .action(
       ({ duration, timeout = 0, ...options }: ClientOptions & { readonly duration: number }) =>

@@ -1,6 +1,6 @@
 /** `tuplet top`: a live view of the cluster. */
 import { type SpaceLoad, TupletError } from '@tuplet/client';
-import { type Command, InvalidArgumentError } from 'commander';
+import { type Command, InvalidArgumentError, Option } from 'commander';
 import {
   type ClientOptions,
   clientCommand,
@@ -74,8 +74,8 @@ FAIL/S    failed claims per second
 OLDEST    how long the oldest ready tuple has been waiting for a take
 WAITING   calls that wait for a tuple
 
-Latencies leave out calls that can wait for a tuple. \`sync\` is a write to the disk, and \`loop\` tells how
-late the event loops are: a busy machine has a high value. Rates are unknown (-) for a moment when a node
+Latencies exclude calls that can wait for a tuple. \`sync\` is a write to the disk, and \`loop\` is the
+event loop lag, which is high on a busy machine. Rates are unknown (-) for a moment when a node
 comes or goes.
 ${examples(
   'top',
@@ -88,8 +88,12 @@ ${examples(
 export function addTop(program: Command): void {
   clientCommand(program, 'top', 'watch rates, latencies, backlogs, nodes and alarms', { limit: '' })
     .option('--space <name>', 'only show this space (default: all spaces)')
-    .option('--every <duration>', 'time between two samples', parseEvery, 2_000)
-    .option('--once', 'print one sample, measured over the time of --every', false)
+    .addOption(
+      new Option('--every <duration>', 'time between samples')
+        .argParser(parseEvery)
+        .default(2_000, '2s'),
+    )
+    .option('--once', 'print one sample, measured over one --every interval', false)
     .addHelpText('after', help)
     .action((options: TopOptions) => {
       const isOnce = options.once || options.output === 'json' || !process.stdout.isTTY;

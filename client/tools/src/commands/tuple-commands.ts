@@ -45,17 +45,17 @@ const languageHelp = `
 Tuples:     job,42,"two words",2.5,true,null,0x00ff,@2026-01-31T12:00:00Z,[1,[2]],{k: v}
 Templates:  * any   ?int a kind   >=2 <5 1..9 ranges   ^pre prefix   a|b one of   !x not
             ... more fields may follow   [..] {k: ..} inside lists and records   ; or else
-            []?int a list of ints   ...null like ..., and missing fields are null
+            []?int a list of ints   ...null like ..., but missing fields count as null
 Names:      seat,id:1,price:30,state:free   seat,price:<50   (see \`tuplet define --fields\`)
 Kinds:      ${kindNames.join(', ')};
-            640.0 is a float: ?int does not match it. ?float and ?number match it, and 640 too`;
+            640.0 is a float: ?int does not match it. ?float and ?number match both 640.0 and 640`;
 
 export function addTupleCommands(program: Command): void {
   addWrite(program);
-  addFind(program, 'read', 'print a matching tuple, or any tuple, and keep it in the space')
+  addFind(program, 'read', 'print a matching tuple, or any tuple, without removing it')
     .addOption(statesOption())
     .addOption(
-      new Option('-a, --all', 'print all matching tuples, however many').conflicts([
+      new Option('-a, --all', 'print all matching tuples, without a limit').conflicts([
         'limit',
         'wait',
         'orderBy',
@@ -116,12 +116,12 @@ function addFind(program: Command, name: 'read' | 'take', description: string): 
   const usage = name === 'read' ? 'read [template]' : 'take <template>';
   const command = clientCommand(program, usage, description, {
     hasSpace: true,
-    limit: 'give up after this time, and that of --wait',
+    limit: 'give up after this time, in addition to --wait',
   });
   return addOrderOptions(command)
     .option(
       '-w, --wait [duration]',
-      'wait for a match, up to this long or without a limit',
+      'wait for a match; indefinitely if no duration is given',
       parseDuration,
     )
     .option(

@@ -8,20 +8,16 @@ import { shortened } from '../output.ts';
 import { toldMissing } from './cluster-status.ts';
 
 export function addWaiting(program: Command): void {
-  clientCommand(
-    program,
-    'waiting',
-    'list the calls and workers that wait for a tuple, the oldest first',
-  )
+  clientCommand(program, 'waiting', 'list the calls and workers waiting for a tuple, oldest first')
     .option('--space <name>', 'only those of this space (default: all spaces)')
     .addHelpText(
       'after',
       `
-Calls of one client with the same template share a line. If a call waits although there is a tuple for
-it, \`tuplet explain\` tells why: the tuple may wait for an order or a limit, or have a text instead of a number.
+Calls of one client with the same template share a line. If a call keeps waiting when you expect a match,
+\`tuplet explain\` shows why: an order or a limit may hold the tuple back, or it may have a string instead of a number.
 
-With access control, users see the calls of the spaces that they have the right to observe, and the
-templates if they also have the right to read.
+With access control, users need the observe right in a space to see its calls, and also the read right
+to see their templates.
 ${examples('waiting', 'waiting --space mail', "waiting -o json | jq 'select(.oldestMs > 60000)'")}`,
     )
     .action(

@@ -56,24 +56,24 @@ The command runs once for each tuple. It reads the tuple from its standard input
 It has these environment variables:
   TUPLET_ID                     the tuple's id
   TUPLET_FENCING_TOKEN          a number that is higher for each claim of the tuple
-  TUPLET_FAILURES               how often the tuple has failed before
-  TUPLET_SERVER, TUPLET_SPACE   for calls of tuplet in the command, like the variables of the
-                                security options
+  TUPLET_FAILURES               how many times the tuple has failed
+  TUPLET_SERVER, TUPLET_SPACE   so that the command can run tuplet itself; the security
+                                options are passed on too
 
 The tuple stays in the space until the command ends:
   exit code 0     the tuple is done and is removed
   exit code ${laterCode}    the tuple is available again after ${laterMs / 1_000} s
   exit code ${uselessCode}    the tuple is dead at once, because a retry would not help
-  any other       the tuple has failed. It is retried after a growing pause, until it is dead (see \`tuplet jobs\`).
+  any other       the tuple has failed. It is retried with backoff until it is dead (see \`tuplet jobs\`).
                   The last line of the command's error output is kept as the reason.
 
 If the tuple is cancelled (see \`tuplet cancel\`), the command gets SIGTERM. This is not a failure.
 
-After Ctrl-C or SIGTERM, the worker waits for the running commands and then stops. A second signal ends the
+After Ctrl-C or SIGTERM, the worker waits for the running commands and then stops. A second signal stops the
 commands and returns their tuples to the space.
 
 If the worker is killed with SIGKILL, its commands keep running, and other workers get the same tuples. To prevent
-this, run the worker in a container. Or let the system that the commands change reject old values of
+this, run the worker in a container. Or have the downstream system reject stale values of
 TUPLET_FENCING_TOKEN.
 ${examples(
   "work 'thumbnail,?string' --concurrency 4 -- ./resize.sh",
@@ -96,12 +96,12 @@ export function addWork(program: Command): void {
     )
     .option(
       '--timeout <duration>',
-      'end a command that runs longer than this; this counts as a failure',
+      'stop a command that runs longer than this; this counts as a failure',
       parseLimit,
     )
     .option(
       '--offline-timeout <duration>',
-      'end the running commands if no server answers for this long (default: 60s)',
+      'stop the running commands if no server answers for this long (default: 60s)',
       parseLimit,
     )
     .option(
@@ -120,7 +120,7 @@ export function addWork(program: Command): void {
     )
     .option(
       '--max-crashes <count>',
-      'a tuple is dead if workers have crashed this often; 0: never (default: 30, or the limit for errors if that is 0 or 1)',
+      'a tuple is dead after this many worker crashes; 0: never (default: 30, or the limit for errors if that is 0 or 1)',
       parseCount(0, failureLimitMax),
     )
     .option('--results', 'write the tuples that the command prints, one JSON list per line')

@@ -21,17 +21,17 @@ interface BackupOptions extends ClientOptions {
 }
 
 export function addBackup(program: Command): void {
-  clientCommand(program, 'backup', 'copy a cluster into an empty folder')
+  clientCommand(program, 'backup', 'back up a cluster to an empty folder')
     .argument('<folder>', 'created if missing; must be empty')
     .option('--from-folder <data>', 'read this data folder of a stopped node instead of a server')
     .option('--accept-loss', 'save the rest if partitions are missing or data is damaged')
     .addHelpText(
       'after',
       `
-The backup shows the cluster at one instant after the start of the command. It is complete when the folder
+The backup is a consistent snapshot of the cluster, taken after the command starts. It is complete when the folder
 has a manifest.json. To restore it into a new cluster, use \`tuplet serve --restore\`.
 
-If the data of a single node is damaged, or most nodes of a cluster are lost for good, --from-folder saves what is
+If the data of a single node is damaged, or most nodes of a cluster are permanently lost, --from-folder saves what is
 left in a data folder. It does not change this folder.
 ${examples(
   'backup /backups/monday',

@@ -74,11 +74,11 @@ export function addClusterCommands(program: Command): void {
     done: 'is being replaced',
     lines: [
       'cluster replace node-2',
-      'cluster remove node-2         # when it has no replicas any more',
+      'cluster remove node-2         # once it has no replicas left',
     ],
   });
   addChange(cluster, 'remove', 'removed', {
-    description: 'remove an empty node or machine; it cannot come back with its data',
+    description: 'remove an empty node or machine; it cannot rejoin with its data',
     done: 'is removed; if its process still runs, it exits',
   });
   addReplicas(cluster);
@@ -93,7 +93,7 @@ function addAdd(cluster: Command): void {
   clientCommand(
     cluster,
     'add',
-    'print the command that starts one more node; a single node first opens its port for other nodes',
+    'print the command that starts a new node; a single node first opens its peer port',
   )
     .option(
       '--advertise-peer <host:port>',
@@ -130,8 +130,8 @@ Add the other options of your nodes: for certificates and access control, or --i
 
 function addReplicas(cluster: Command): void {
   clientCommand(cluster, 'replicas', 'change the number of replicas of each partition')
-    .argument('<count>', '3 survive the loss of one machine, 5 of two', parseReplicas)
-    .option('--no-wait', 'do not wait until each partition has them')
+    .argument('<count>', '3 replicas survive the loss of one machine, 5 survive two', parseReplicas)
+    .option('--no-wait', 'do not wait for the change to complete')
     .addHelpText('after', examples('cluster replicas 5', 'cluster replicas 3 --no-wait'))
     .action(
       withClient(async (session, count: number, { wait }: { readonly wait: boolean }) => {
@@ -296,7 +296,7 @@ function addSplit(cluster: Command): void {
   clientCommand(
     cluster,
     'split',
-    'split a partition in two; busy and large ones also split by themselves',
+    'split a partition in two; busy and large ones also split automatically',
   )
     .argument('[partition]', 'number of the partition', parseCount(1))
     .option('--tag <tag>', 'divide the keys of this tag instead, for example before a large import')
@@ -350,15 +350,15 @@ function addUpgrade(cluster: Command): void {
   clientCommand(
     cluster,
     'upgrade',
-    'complete an upgrade, when all nodes run the new version: raise the level of the cluster',
+    'finalize an upgrade once all nodes run the new version, by raising the feature level',
   )
-    .option('--check', 'only say whether the version of this command can run in the cluster')
+    .option('--check', 'only check whether this version of tuplet can run in the cluster')
     .addHelpText(
       'after',
       `
-The level of a cluster says what its nodes can write. Until you raise it, each node can go back to the
-version before. Some features of the new version only work afterwards. A day after the last node was
-upgraded, the level rises by itself.
+The feature level of a cluster determines what its nodes can write. Until you raise it, you can roll any node
+back to the previous version. Some features of the new version only work afterwards. A day after the last node
+was upgraded, the level rises automatically.
 ${examples('cluster upgrade --check     # with the new version, before you install it', 'cluster upgrade             # when all nodes run it')}`,
     )
     .action(
@@ -408,7 +408,7 @@ function addDowngrade(cluster: Command): void {
   clientCommand(
     cluster,
     'downgrade',
-    'lower the level of the cluster, so that its nodes can go back to an older version, or keep it low',
+    'lower or pin the feature level, so that nodes can roll back to an older version',
   )
     .requiredOption(
       '--to <level>',
@@ -418,9 +418,10 @@ function addDowngrade(cluster: Command): void {
     .addHelpText(
       'after',
       `
-Waits until all nodes have written their data at the lower level. Then install the older version on one
-node after the other. The level stays until you run \`tuplet cluster upgrade\`. \`tuplet cluster status\` shows the level of the cluster, and \`--version\` the levels that
-a version supports. To stay at the current level, pass that level. Each lower one turns off features.
+Waits until all nodes have written their data at the lower level. Then install the older version, one node
+at a time. The level stays pinned until you run \`tuplet cluster upgrade\`. To pin the current level, pass it to
+--to. Each lower level turns off features. \`tuplet cluster status\` shows the level of the cluster, and
+\`tuplet --version\` the levels that a version supports.
 ${examples(`cluster downgrade --to ${levels.levelMin}`)}`,
     )
     .action(

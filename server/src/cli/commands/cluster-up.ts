@@ -46,7 +46,7 @@ const nodesDefault = 3;
 export function addUp(cluster: Command): void {
   cluster
     .command('up')
-    .description('run a cluster on this machine until interrupted, to try it out; the data is kept')
+    .description('run a local cluster for testing, until interrupted; the data is kept')
     .option(
       '-n, --nodes <count>',
       `number of nodes, 1 to ${nodesMax} (default: as before, or ${nodesDefault} for a new cluster)`,
@@ -55,7 +55,7 @@ export function addUp(cluster: Command): void {
     .option('-d, --data <folder>', 'folder for the data of all nodes', './tuplet-cluster')
     .option(
       '-p, --port <number>',
-      `client port of the first node; the other nodes use the next ports. Nodes connect to each other ${peerPortsAbove} ports higher`,
+      `client port of the first node; the other nodes use the next ports. Peer ports are ${peerPortsAbove} higher`,
       parseCount(1, 65_535 - peerPortsAbove - nodesMax),
       7447,
     )

@@ -31,22 +31,22 @@ export function addConsole(program: Command): void {
   })
     .option(
       '-l, --listen <host:port>',
-      'address of the page; port 0: a free one',
+      'address of the page; port 0 picks a free port',
       listenArgument,
       '127.0.0.1:7480',
     )
     .option('--tls-cert <file>', 'certificate for browsers; users then log in with their tokens')
     .option('--tls-key <file>', 'private key of --tls-cert')
-    .option('--read-only', 'show no buttons that change tuples or schedules', false)
+    .option('--read-only', 'disallow changes to tuples and schedules', false)
     .addHelpText(
       'after',
       `
-Prints the address of the page. Everyone who knows it can do what you can do, so keep it to yourself.
+Prints the address of the page. Anyone who has it can act with your rights, so keep it secret.
 
-The page can only be opened on this machine. To open it on another one, let SSH forward the port.
-On a phone, add such a forwarding to an SSH app, and open the printed address in the browser.
+The page can only be opened on this machine. To open it from another one, use SSH port forwarding.
+On a phone, set up the forwarding in an SSH app, and open the printed address in the browser.
 
-With --tls-cert, the page can be open to others: each user logs in with an access token or a JSON Web Token,
+With --tls-cert, you can share the page with others: each user logs in with an access token or a JSON Web Token,
 and has the rights of this token. The cluster needs access control.
 ${examples(
   'console',

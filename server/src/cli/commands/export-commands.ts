@@ -33,14 +33,14 @@ export function addExportCommands(program: Command): void {
 function addExport(program: Command): void {
   const description = 'write all tuples into a new file, one JSON object per line';
   clientCommand(program, 'export', description)
-    .argument('<file>', 'created; must not exist')
+    .argument('<file>', 'file to create; must not exist')
     .argument('[template]', 'export only matching tuples')
     .option('--only <space>', 'export only this space')
     .addHelpText(
       'after',
       `
 The file starts with the spaces. The definitions and tuples of each partition follow, the oldest first. Values
-that JSON lacks are objects: {"$int": …}, {"$float": …}, {"$bytes": …}, {"$timestamp": …}. An import gives
+that JSON lacks are objects: {"$int": …}, {"$float": …}, {"$bytes": …}, {"$timestamp": …}. An import assigns
 new ids and revisions; \`tuplet backup\` keeps them. The name of the file ends in .part until the export is complete. If
 the command was killed, delete its .part file before you start another.
 ${examples('export all.ndjson', "export orders.ndjson 'order,...' --only shop")}`,
@@ -79,11 +79,13 @@ function addImport(program: Command): void {
     .addHelpText(
       'after',
       `
-Needs an administrator. Missing spaces and definitions are created, and expired tuples are skipped. A tag that has a
-definition keeps it. If its key is unique, a tuple replaces the one with the same key. If lines fail, the import stops.
-It writes them to a new file beside the imported one (.failed). To keep the order of the tuples, correct the cause and
-import that file first, then continue with the printed command. Progress goes to standard error. If the process is killed, continue after the
-last line number printed there.
+Requires admin rights. Missing spaces and definitions are created, and expired tuples are skipped. A tag that has a
+definition keeps it. If its key is unique, a tuple replaces the one with the same key.
+
+If any lines fail, the import stops and saves them to a .failed file next to the input. To keep the tuples in order,
+fix the cause and import that file first, then resume with the printed command.
+
+Progress goes to standard error. If the process is killed, pass the last line number printed there to --after.
 ${examples('import all.ndjson', 'import jobs.ndjson --into copy', 'import all.ndjson --after 12000')}`,
     )
     .action(

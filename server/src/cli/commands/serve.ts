@@ -40,7 +40,7 @@ const examples = `
 Examples:
   $ tuplet serve
   $ tuplet serve --data /var/lib/tuplet
-  $ tuplet serve --listen 0.0.0.0:7447 --client-tls-cert server.crt --client-tls-key server.key \
+  $ tuplet serve --listen 0.0.0.0:7447 --client-tls-cert server.crt --client-tls-key server.key \\
       --admin-token-file admin-token      # for clients on other machines
   $ tuplet serve --processes auto         # use all cores; see docs/guides/cores.md
   $ tuplet serve --listen 127.0.0.1:0     # choose a free port and print it
@@ -48,7 +48,7 @@ Examples:
   $ tuplet serve --restore /backups/monday
                                           # restore a backup into an empty data folder
   $ tuplet serve --config tuplet.yaml     # a file with a line for each option: "memory-bytes: 8GB"
-  $ TUPLET_MEMORY_BYTES=8GB tuplet serve  # each option is also a variable
+  $ TUPLET_MEMORY_BYTES=8GB tuplet serve  # each option has an environment variable
   $ tuplet serve --config tuplet.yaml --check
                                           # check the options and print them
 
@@ -120,17 +120,17 @@ export function addServe(program: Command, environment?: ServeEnvironment): void
     )
     .option(
       '--event-bytes <size>',
-      'total size of the events that each partition keeps, so that notify can resume after an interruption; 0 keeps none; use the same value on all nodes (default: 8MiB, but for all partitions at most 1/8 of --memory-bytes)',
+      'total size of the events that each partition keeps, so that notify can resume after an interruption; 0 keeps none; use the same value on all nodes (default: 8MiB; in total at most 1/8 of --memory-bytes)',
       parseSize(0),
     )
     .option(
       '--event-age <duration>',
-      'how long it keeps them, such as 30s or 2h; 0: not at all; use the same value on all nodes (default: 10m)',
+      'how long each partition keeps events, such as 30s or 2h; 0: not at all; use the same value on all nodes (default: 10m)',
       parseDuration,
     )
     .option(
       '--memory-bytes <size>',
-      'resident memory of the server, above which it rejects writes, such as 8GB (default: 3/4 of the machine or container)',
+      'reject writes when the resident memory of the server exceeds this, such as 8GB (default: 3/4 of the machine or container)',
       parseMemory,
     )
     .option(
@@ -141,7 +141,7 @@ export function addServe(program: Command, environment?: ServeEnvironment): void
     .addOption(eraseOption())
     .option(
       '--config <file>',
-      'read options from a YAML or JSON file; the command line and TUPLET_ variables have priority',
+      'read options from a YAML or JSON file; the command line and TUPLET_ variables take precedence',
     )
     .option('--check', 'check the options, print them as a file for --config, and exit');
   addProcessOptions(serving);
@@ -171,7 +171,7 @@ function addProcessOptions(serving: Command): Command {
   return serving
     .option(
       '--processes <count>',
-      `processes that share the partitions, 1 to ${processesMax}, or auto for one per core (default: as many as at the last start, or 1)`,
+      `processes that share the partitions, 1 to ${processesMax}, or auto for one per core (default: same as last time, or 1)`,
       parseProcesses,
     )
     .option(
@@ -197,7 +197,7 @@ function addLogOptions(serving: Command): Command {
     .addOption(
       new Option(
         '--slow <duration>',
-        'log calls that take longer than this, without the time spent waiting for a tuple; 0: none',
+        'log calls that take longer than this, excluding time spent waiting for a tuple; 0: none',
       )
         .argParser(parseDuration)
         .default(300, '300ms'),
