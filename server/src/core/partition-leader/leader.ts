@@ -79,8 +79,8 @@ export interface LeaderStats {
 }
 
 /**
- * Exists while a leader serves calls (L1): from when all entries up to one of its leadership are applied
- * until its epoch ends.
+ * Exists while this replica serves calls as leader (L1): from when it has applied an entry of its own term until its
+ * epoch ends.
  */
 export class Leader implements RowObserver {
   readonly #context: LeaderContext;
@@ -127,7 +127,10 @@ export class Leader implements RowObserver {
     this.#limiter = new Limiter(context);
   }
 
-  /** Call it first. From now on, the leader observes the tuples. `leasesLeftMs`: from `prepareSuccessor`, if no other leader was in between. */
+  /**
+   * Starts to serve: call it before any other method. Pass `leasesLeftMs` from `prepareSuccessor` only if there was no
+   * other leader in between.
+   */
   serve(leasesLeftMs?: ReadonlyMap<SessionId, number>): void {
     this.#context.state.tuples.observers.add(this);
     this.#home.load(leasesLeftMs);
@@ -161,7 +164,9 @@ export class Leader implements RowObserver {
     else if (this.#admits(from, message)) this.#dispatch(from, message);
   }
 
-  /** Y4. MOVED also promises that a take has got no tuple before the split. */
+  /**
+   * Y4: MOVED promises that a take got no tuple before the split, so a take with a stored outcome gets that instead.
+   */
   #moved(message: ToLeader): Answer {
     const { state } = this.#context;
     const isKnown = message.kind === 'take' && state.sessions.known(message.operation.session);
@@ -248,8 +253,8 @@ export class Leader implements RowObserver {
   }
 
   /**
-   * Another partition has a new leader or layout, so unanswered messages to it are lost. Repeats them without waiting
-   * for a tick. For its own partition, this leader sends what an earlier one has left.
+   * Resends unanswered messages to `partition` without waiting for a tick, because its new leader or layout means that
+   * they are lost. If `partition` is this leader's own, sends the outbox messages that earlier leaders left.
    */
   resendTo(partition: PartitionId): void {
     const { partition: own, state } = this.#context;
@@ -436,7 +441,7 @@ export class Leader implements RowObserver {
     this.#context.locks.release(this.#context.state.tuples.idOf(row));
   }
 
-  /** The tuple may have been ready until now. */
+  /** Wakes the calls that are blocked on this tuple, which is no longer ready. */
   removed(row: Row): void {
     this.#context.locks.gone(this.#context.state.tuples.idOf(row));
   }
@@ -466,8 +471,8 @@ export class Leader implements RowObserver {
         break;
       case 'acknowledge':
         session = message.session;
-        // A log entry could not store the low watermark of an unknown session, and an older TAKE
-        // that arrives later could get a tuple that is never returned. Receipts need no such entry.
+        // The session must be known before its low watermark can be stored. Otherwise a delayed TAKE could get a tuple
+        // that is never returned. Plain receipts do not need this.
         mustBeKnown = message.receipts.length === 0 || message.returned.length > 0;
         break;
       default:
@@ -586,7 +591,7 @@ export class Leader implements RowObserver {
     else this.#context.propose(command, done);
   }
 
-  /** Whether others may wait for one of these tuples: a change, or the next jobs of its queue. */
+  /** Whether delaying these receipts could block a waiting change, or the next jobs in a queue. */
   #holdsOthersUp(receipts: Acknowledge['receipts']): boolean {
     const { busy, state, queues } = this.#context;
     return receipts.some(({ tuple }) => {

@@ -213,7 +213,10 @@ function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
   return { ...outcome, handOvers };
 }
 
-/** T3 `COMMIT`. T6: it also stores a failure, so that a late copy cannot commit beside the next run. */
+/**
+ * T3 `COMMIT`. T6: a veto is stored as the result too, so that a late duplicate cannot commit in addition to the
+ * client's next run.
+ */
 function applyCommit(state: PartitionParts, command: CommitCommand): Outcome {
   const { operation, part, prepared, veto } = command;
   const decided = { operation, space: part.space };
@@ -311,7 +314,10 @@ function applySettle(state: PartitionParts, command: SettleCommand): Outcome {
   return finish(state, identity, settle(state, command));
 }
 
-/** M6: a call by id stores no result where its tuple is not, because a merge can still bring it there. */
+/**
+ * M6: drops the operation id if none of the named tuples is here, so that no result is stored. A merge can still bring
+ * the tuple here, and a retry must then find it.
+ */
 function identityIfHere(
   { tuples, family }: PartitionParts,
   command: Pick<UnchangedCommand, 'operation' | 'space'>,
@@ -413,7 +419,10 @@ function raiseLowWatermark(
   if (held.length > 0) returnUnreceived(state, held.flat());
 }
 
-/** If such a tuple is claimed, its worker never got it, so this does not count as a failure. */
+/**
+ * Returns tuples that their client never received. A claim among them does not count as a failure, because no worker
+ * ran the job.
+ */
 function returnUnreceived(state: PartitionParts, held: readonly Row[]): void {
   const { rows } = state.tuples;
   const claimed = held.filter((row) => rows.isClaimed(row));
@@ -425,9 +434,8 @@ function returnUnreceived(state: PartitionParts, held: readonly Row[]): void {
 }
 
 /**
- * Why an operation cannot take effect: its session does not admit it, or it already has a result.
- * Undefined if it can. The results of a session are kept while it is open, those of requests for a
- * limited time.
+ * Deduplicates an operation: returns its stored result, or STOP if its session does not admit it. Undefined if the
+ * operation can take effect. Results are kept while their session is open, or for a limited time for a request id.
  */
 export function earlierOf(
   state: PartitionParts,

@@ -1,4 +1,4 @@
-/** Decodes the calls of an Exchange message one by one, because they need far more memory afterwards. */
+/** Decodes the calls of an Exchange message lazily, because decoded calls need far more memory than their bytes. */
 import { DecodeError, malformed, Reader } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { receivedBytes } from './decode.ts';

@@ -14,7 +14,10 @@ import { decodeChecks } from './check-codec.ts';
 import { claimKeyOf, required, stepOf, traceOf, tupleOf } from './decode-fields.ts';
 import { checkSize, durationMs, reject } from './rejected.ts';
 
-/** A leader compares the template of a transaction's read with each change in its space. In bytes. */
+/**
+ * Maximum size of a template in a transaction's read, in bytes. The leader must compare the template with every change
+ * in the space.
+ */
 const transactionTemplateBytesMax = 64 * 1_024;
 
 export function commitOf(

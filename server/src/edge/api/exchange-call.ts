@@ -17,7 +17,7 @@ class ExchangeCall extends EventEmitter implements ExchangeStream {
   readonly #call: GrpcCall;
   #held: Buffer | undefined;
   #paused = false;
-  /** Whether the stream has paused during its last message, and so has not asked for the next. */
+  /** Whether the stream was paused while it handled the last message, so that `resume` must request the next one. */
   #isTaken = false;
   #ended = false;
   /**

@@ -111,7 +111,7 @@ interface WrittenBatch {
 const writesMax = 2;
 /** A stream lets other work run after it has started calls of this size, in bytes. They take about 10 ms. */
 const bytesInRowMax = 256 * 1_024;
-/** What each call adds to that size. */
+/** Fixed cost of a call towards `bytesInRowMax`, in bytes. */
 const callBytes = 256;
 /** Placeholder until the router has numbered the call. Real numbers start at 1. */
 const beginning: CallId = 0;
@@ -248,9 +248,7 @@ export class Exchange {
     this.#flushLater();
   }
 
-  /**
-   * Whether a call can start now. If not, and no event will change that, schedules another attempt.
-   */
+  /** Whether a call can start now. If the reply budget or backpressure blocks it, schedules a retry. */
   #mayBegin({ request: call }: BatchCall): boolean {
     if (this.#mustRead) return false;
     if (call === null || call.kind === 'endCall') return true;
@@ -353,7 +351,10 @@ export class Exchange {
     this.#reply(callId, statusReply(failure));
   }
 
-  /** Returns the listener for a kind of call. It must not keep the message in memory. */
+  /**
+   * Returns the shared listener for a kind of call. The listener must not capture `call`, or the whole message would
+   * stay in memory.
+   */
   #listener(call: RouterCall): AnswerListener {
     const { kind } = call;
     let listener = this.#listeners.get(kind);

@@ -60,8 +60,8 @@ export function unaryHandler(
       }
       const { unsent } = ports;
       const receiver = receiverOf(callerOf(call.metadata), call.getPeer());
-      // A tuple without a receipt returns to the space. After any other change, an error hides that it
-      // has happened, so only the limit of a user justifies one.
+      // Dropping the reply is safe for a read, and for a take whose tuples then return to the space. For any other
+      // change it would hide a success, so that reply is dropped only if the user's account is full.
       const isUndone = reads || delivery !== undefined;
       const rejection =
         isUndone || unsent.isFull(receiver)

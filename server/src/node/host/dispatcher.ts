@@ -94,8 +94,8 @@ export class Dispatcher {
   }
 
   /**
-   * From now on, keeps everything that leaders on this node say to routers and to other nodes. They
-   * continue to work.
+   * Buffers all messages from this node's leaders to routers and to other nodes until `release`. The leaders keep
+   * working.
    */
   hold(): void {
     this.#parts.routers.isHolding = true;

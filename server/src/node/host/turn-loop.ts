@@ -29,8 +29,8 @@ const groupShareMax = 64;
  */
 const applySliceMsMax = 16 * turnSliceMs;
 /**
- * A tick comes soon after this many answers and log entries. On a quiet node, ticks would cost more
- * than the calls.
+ * After this many answers and log entries, the next tick is brought forward. A fixed short interval would cost a quiet
+ * node more than its calls do.
  */
 const tickWorkMax = 64;
 /**
@@ -39,9 +39,8 @@ const tickWorkMax = 64;
  */
 const idleTickMs = 100;
 /**
- * Interval of ticks while all groups rest, in ms. Replicas that rest get only these ticks, so their
- * heartbeats are as rare, and their election timeouts ten times as long. If a node fails, its links
- * break, and the replicas wake up.
+ * Tick interval while all groups are quiescent, in ms. Quiescent replicas get only these ticks, so their heartbeats
+ * slow down and their election timeouts are ten times as long. If a node fails, the broken links wake them.
  */
 const restTickMs = 1_000;
 /**
@@ -351,7 +350,7 @@ export class TurnLoop {
     }
   }
 
-  /** Does what all replicas request, and gives their writes to the log as one batch. */
+  /** Collects each replica's Ready, sends its messages, and appends all writes to the log as one batch. */
   #append(): void {
     const batch: TurnBatch = { writes: [], pending: [] };
     for (const group of this.#active) {

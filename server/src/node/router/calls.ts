@@ -273,9 +273,10 @@ function take(making: Making, request: TakeRequest): Call | Failure {
     });
   }
   const { max, min, claim, partition, order, needsRoom, hold, waitMs } = request;
-  // T12: its heir may have its own part of this operation, and would answer with the same tuples again.
+  // T12: the hold's partition has merged. Its heir may already have a result for this operation, and would return those
+  // tuples a second time.
   if (hold !== undefined && !space.lineage.partitions.includes(hold.partition)) return holdMerged;
-  // Semantics 3.34. Otherwise the matches of the best offer will do.
+  // Semantics 3.34: these takes must collect matches from all partitions. Others can use the best single offer.
   const wantsAll = min > 1 || (max > 1 && waitMs === 0 && claim === undefined);
   if (wantsAll && partition === undefined && target.partitions.length > 1)
     return run(making, takeAcross(ownTransaction(making, waitMs), kept(request)));

@@ -48,8 +48,8 @@ import type { Priority, Use } from './user-account.ts';
  */
 const callsMax = 262_144;
 /**
- * What a call counts in an account, in bytes. That is more than its memory, so that a user has about
- * 50,000 waiting calls on a node, and those on three nodes leave room in a partition's `waitersMax`.
+ * Bytes charged to a user's account for each call. Deliberately more than its real memory: a user can then have about
+ * 50,000 waiting calls per node, so even three nodes cannot fill a partition's `waitersMax`.
  */
 const accountCallBytes = 4_608;
 /** What a call adds for each partition that it asks, in bytes. */
@@ -84,8 +84,8 @@ const callMsMax = 10_000;
  */
 const settleMsMax = 1_000;
 /**
- * How long this takes at most if the messages include receipts, in ms. Without its receipt, a tuple
- * that one client has received would also go to another. Part of the 20 s in which a server stops.
+ * Replaces `settleMsMax` while receipts are unconfirmed, in ms. Without its receipt, a tuple that one client has
+ * received would be delivered again. Counts towards the 20 s that a shutdown may take.
  */
 const settleReceiptsMsMax = 7_000;
 /** Interval of a router's ticks while it has deadlines, in ms. */
@@ -139,7 +139,7 @@ export class Router {
   readonly #calls: OpenCalls = new OpenCalls();
   /** Number of tuples read in each space. */
   readonly #reads: Map<SpaceId, number> = new Map();
-  /** No call that does not wait has used up its time before this. */
+  /** The earliest time at which a non-waiting call can time out. */
   #promptMs = Number.POSITIVE_INFINITY;
   /** Deadlines of waiting calls: first the end of the wait, then the final deadline. */
   readonly #deadlines: DeadlineHeap = new DeadlineHeap();
@@ -257,7 +257,7 @@ export class Router {
     if (request.kind !== 'take' || request.claim === undefined) return request;
     const space = this.#maker.spaces.resolve(request.space);
     if (!isFailure(space) && space.record.settings.quotas?.keepDoneMs === undefined) return request;
-    // The client chooses the beginning, and must not push out its address and user.
+    // Truncate at the front, so that a long client-chosen name cannot push out the address and the user.
     let worker = client;
     while (Buffer.byteLength(worker) > workerBytesMax) worker = worker.replace(/^.{1,8}/su, '');
     return { ...request, claim: { ...request.claim, worker } };
@@ -277,7 +277,7 @@ export class Router {
     if (this.#calls.bytes >= bytesMax) return tooManyBytes;
     if (owner === undefined) return undefined;
     const { account } = owner;
-    // The tuples would only be copied, and then dropped.
+    // If the user has too many unread answers, reject now: the reply would be built only to be dropped.
     const findsTuples =
       request.kind === 'read' || request.kind === 'take' || request.kind === 'get';
     const unread = findsTuples ? account.rejection('answers') : undefined;
@@ -390,7 +390,7 @@ export class Router {
     );
   }
 
-  /** Y4: a call begins again when this node's map has the layout of a partition that it has asked. */
+  /** Y4: restarts a call that got MOVED, as soon as this node's map has caught up with `layout`. */
   #reroute(open: OpenCall, partition: PartitionId, layout: number): void {
     const { spaces } = this.#maker;
     const { request: kept, call: old } = open;
@@ -427,8 +427,8 @@ export class Router {
   }
 
   /**
-   * Stands in for a call until `poll` has found out what the call depends on. `make` then gets the
-   * request with its remaining wait. `late`: the failure if that takes too long.
+   * Returns a placeholder call that waits for `poll`, such as a map lookup. `make` then builds the real call from the
+   * request, with its remaining wait. If the placeholder times out, it fails with `late`.
    */
   #later(
     number: CallId,
@@ -630,7 +630,7 @@ export class Router {
       (open.request.kind === 'read' || open.request.kind === 'get') &&
       answer.kind === 'found' &&
       query !== undefined &&
-      // Its steps have been counted.
+      // A procedure's reads were already counted as separate calls.
       !(open.call instanceof ProcedureCall)
     )
       this.#reads.set(query.space, (this.#reads.get(query.space) ?? 0) + answer.tuples.length);
@@ -660,7 +660,10 @@ export class Router {
     spaces.changed();
   }
 
-  /** M8: if this node was cut off for long, a call can have missed the answer MOVED of a partition that is gone now. */
+  /**
+   * M8: reroutes a call that still waits for a partition that has merged and been removed. This node can miss the MOVED
+   * answer if it was cut off for a long time.
+   */
   #leaveRemoved(open: OpenCall): void {
     const merge = this.#partitions.map.lineage.merges.find(
       ({ split, layout, removal }) =>
@@ -767,8 +770,8 @@ export class Router {
   }
 
   /**
-   * Ends the calls that do not wait and have used up their time. Looks at all calls, but only about
-   * once in `callMsMax`, and when a longer timeout ends.
+   * Fails the non-waiting calls that have timed out. This scans the open calls, but runs only about once per
+   * `callMsMax`, and when a longer timeout expires.
    */
   #endPrompt(now: number): void {
     this.#promptMs = Number.POSITIVE_INFINITY;
@@ -822,7 +825,10 @@ function priorityOf(request: Request): Priority {
   return heavyKinds.has(request.kind) ? 'low' : 'normal';
 }
 
-/** The template of a waiting read or take would keep the memory of its whole request. The call has a shared copy. */
+/**
+ * Drops the template of a waiting read or take, because those bytes pin the whole request buffer in memory. The call
+ * has its own compiled copy.
+ */
 function withoutTemplate(request: Request): Request {
   const isCompiled = request.kind === 'read' || request.kind === 'take';
   return isCompiled ? { ...request, template: noBytes } : request;

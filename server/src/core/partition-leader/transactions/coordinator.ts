@@ -47,13 +47,13 @@ interface Attempt {
   /** The part of this partition. Empty once that is prepared like the others. */
   own: PartRequest;
   readonly stage: Stage | undefined;
-  /** Y5: the positions of claims, once for each partition that does not have them. */
+  /** Y5: the positions of claims that were not found, with one item for each partition that lacks the claim. */
   readonly missing: number[];
   /** See CommitCommand. Filled in as the votes arrive. */
   readonly batch: number[] | undefined;
   /** The work of the parts that have voted. */
   work: number;
-  /** Set once other partitions are asked. */
+  /** Set when the first PREPARE is sent. Names the attempt and its participants, and is the entry that aborts it. */
   prepared: AbortCommand | undefined;
   /** The parts that are asked when the others have voted. */
   unasked: readonly RequestedPart[];
@@ -74,7 +74,7 @@ export class Coordinator {
   readonly #stages: LaterStages;
   /** T5: the attempts that have asked partitions to prepare, and can still commit. By their counters. */
   readonly #open = new Map<number, Attempt>();
-  /** The aborts on request that are in flight. */
+  /** The in-flight ABORT entries that answer outcome queries, to deduplicate repeated queries. */
   readonly #aborting = new Set<string>();
   #counter = 0;
 
@@ -107,7 +107,7 @@ export class Coordinator {
     // The low digits keep the order of commits that were wounded in the same ms.
     const age = Math.min(change.age, (sent.age ?? change.age) + (change.age % agesPerMs));
     const { operation } = sent.message;
-    // T6: its reads are gone by now, and must not count as a conflict.
+    // T6: a resent commit gets its stored result. Its reads were released, so checking them would report a conflict.
     const earlier = operation && earlierOf(this.#context.state, operation);
     if (earlier?.kind === 'result') {
       this.#changes.settle(sent, earlier);
@@ -119,7 +119,7 @@ export class Coordinator {
     const { changes, missing } = withoutMovedClaims(this.#context, requested);
     const isWork = parts.some((part) => part.changes.some(({ action }) => action.kind === 'claim'));
     const isPart = parts.length > 1;
-    // Until the others have voted, they may free any amount.
+    // Defer the quota check until the other parts have reported how much they free.
     const freed = isPart
       ? { tuples: Number.POSITIVE_INFINITY, bytes: Number.POSITIVE_INFINITY }
       : undefined;
@@ -161,7 +161,7 @@ export class Coordinator {
         this.#refuse(attempt, verdict, this.#context.partition);
         return;
       }
-      // T2: without an intent, templates are only safe if no other entry can come between.
+      // T2: replicas cannot recheck a template read, so it needs an intent if another entry could be applied first.
       const needsIntent =
         Boolean(verdict.part.checks?.templates.length) && this.#context.hasEntriesInFlight;
       if (attempt.prepared === undefined && attempt.change.parts.length > 1)
@@ -171,7 +171,10 @@ export class Coordinator {
     });
   }
 
-  /** T6: a part that was busy is prepared first. Otherwise the next claim would get its tuple before it. */
+  /**
+   * T6: sends PREPARE to the other partitions. A part that was busy in the last attempt goes first and alone, so that
+   * it can wait for its tuple. Otherwise the next claim would always get the tuple first.
+   */
   #askOthers(attempt: Attempt, own: ReadyPart): void {
     const { busyIn } = attempt.sent;
     const others = attempt.change.parts.slice(1);
@@ -308,7 +311,10 @@ export class Coordinator {
     return undefined;
   }
 
-  /** Each part would fit into its entry. But the call must not begin to fail when their partitions merge. */
+  /**
+   * Applies the work limit to the sum of all parts, although each fits into its own entry. Otherwise a commit that
+   * works today would start to fail when its partitions merge.
+   */
   #excessWork(attempt: Attempt, own: ReadyPart): StoredRejection | undefined {
     if (attempt.work === 0) return undefined;
     const { state, limits } = this.#context;
@@ -364,16 +370,19 @@ export class Coordinator {
   #answer(attempt: Attempt, outcome: Outcome): void {
     const { space, parts } = attempt.change;
     this.#open.delete(attempt.prepared?.attempt.counter ?? 0);
-    // T7: after a veto, the router still needs them.
+    // T7: release the reads only on success. After a veto, the router still has to validate them.
     if (outcome.kind === 'result' && outcome.result.kind === 'committed')
       this.#context.openReads.closeAll(space, parts[0]?.reads ?? []);
     this.#changes.settle(attempt.sent, outcome);
   }
 
-  /** T10: the old intents must end first. Otherwise an older call would wake up to new ones, and wound them forever. */
+  /**
+   * T10: aborts the attempt, and retries once its intents are released. Otherwise the older transaction would wake up
+   * to find new intents and wound them again, forever.
+   */
   #retry(attempt: Attempt): void {
     const { prepared } = attempt;
-    // If the clock of its client is ahead, every later call would look older, and could wound it again.
+    // Cap the age at the present. If the client's clock is ahead, every later call would look older and could wound it.
     const sent = { age: ageOfNow(this.#context), ...attempt.sent };
     this.#abort(attempt, () => this.#changes.retryWhenDelivered(sent, prepared?.partitions ?? []));
     if (prepared === undefined) this.#changes.retry(sent);
@@ -394,7 +403,10 @@ export class Coordinator {
     if (attempt.prepared !== undefined) this.participant.cancel(attempt.prepared.attempt);
   }
 
-  /** T5: an attempt that is not open can no longer commit. If it has, that message is ahead in the outbox. */
+  /**
+   * T5: handles a participant's query about an intent. An attempt that is not open can no longer commit, so ABORT is
+   * safe: if the attempt did commit, that outcome is earlier in the same outbox.
+   */
   asked({ attempt: id, space, from, wounds, layout }: OutcomeQuery): void {
     const attempt = this.#attemptOf(id);
     if (attempt !== undefined) {

@@ -29,7 +29,7 @@ export function withoutOtherHolders(context: LeaderContext, change: CommitChange
   return { ...change, parts: [own, ...needed] };
 }
 
-/** Only of the claims that several partitions can have. */
+/** The positions of the claims that are found or missing here. Considers only claims that a split may have moved. */
 function positionsOfClaims(
   { state }: LeaderContext,
   changes: readonly PartChange[],

@@ -1,4 +1,7 @@
-/** Prepares parts of transactions for their homes, and asks about intents that last (protocol T3, T5, T10). */
+/**
+ * The participant in two-phase commit: prepares parts, votes, and asks homes about unresolved intents (protocol T3, T5,
+ * T10).
+ */
 import type { TupleId } from '../../../base/ids.ts';
 import type { Prepare, Verdict } from '../../../schema/gen/coordination.ts';
 import type { Intent } from '../../../schema/gen/log.ts';
@@ -15,7 +18,7 @@ import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 /** A part stops waiting if its home has not repeated the request for this long, in ms. */
 const silenceMsMax = 5 * askAgainMs;
 
-/** How long a part waits for a tuple that a client has, in ms. Its home waits longer for the vote. */
+/** How long a part waits for a claimed or handed-over tuple, in ms. Shorter than the home's timeout for the vote. */
 const busyPartMsMax = 1_000;
 
 /** Homes of all versions recognize it by its message. Do not reword that. */
@@ -65,7 +68,7 @@ export class Participant {
     const { attempt, age, space, part, isWork, layout = 0 } = message;
     const known = this.#preparing.get(nameOf(attempt));
     if (known !== undefined) known.heardAtMs = nowMs;
-    // The home repeats its request.
+    // Ignore a duplicate. Without room, ignore the request too: the home will resend it.
     if (known !== undefined || !ports.hasRoom()) return;
     const rejection = this.isPaused ? splitting : rejectionOfSpace(this.#context, space);
     if (state.family.layout > layout)
@@ -94,7 +97,10 @@ export class Participant {
     }
   }
 
-  /** Y2: ends all parts that their homes can still abort. Otherwise they could wait for each other until they time out. */
+  /**
+   * Y2: rejects the parts that have not voted, and asks the homes to abort all intents. Otherwise partitions that wind
+   * down together could wait for each other until they time out.
+   */
   windDown(): void {
     this.isPaused = true;
     for (const { message } of [...this.#preparing.values()]) {
@@ -146,8 +152,8 @@ export class Participant {
   }
 
   /**
-   * T2: the intent now locks the templates that the transaction has read. Only the leader knows whether their matches
-   * have changed before that.
+   * T2: votes once the intent is applied. The intent locks the transaction's template reads from now on, but only the
+   * leader knows whether their matches changed earlier, so it validates the reads again.
    */
   #confirm(request: Preparing): void {
     const { state, openReads } = this.#context;
@@ -165,14 +171,20 @@ export class Participant {
     }
   }
 
-  /** What the part removes beyond what it adds. Its own growth was admitted against its own removals. */
+  /**
+   * The part's net removals, which the home can offset against the quota. 0 if the part grows: that growth was already
+   * checked here.
+   */
   #freedBy(intent: Intent | undefined): { freedTuples: number; freedBytes: number } {
     const net = intent && growthOfIntent(this.#context.state.tuples, intent).net;
     const { tuples = 0, bytes = 0 } = net ?? {};
     return { freedTuples: Math.max(0, -tuples), freedBytes: Math.max(0, -bytes) };
   }
 
-  /** Such a tuple could return to the space, and no intent can prevent that. */
+  /**
+   * Finds a handed-over tuple that matches a locked template. It could return to the space and invalidate the read, and
+   * no intent can prevent that.
+   */
   #handedMatch({ space, templates }: Intent): TupleId | undefined {
     const { state } = this.#context;
     const { tuples } = state;
@@ -213,7 +225,7 @@ export class Participant {
   #ask(intent: Intent): void {
     const { state, ports, partition: from } = this.#context;
     const { attempt, space } = intent;
-    // The job of a wait always reports its end (A3).
+    // This intent belongs to a waiting job, whose partition always sends the outcome without a query (A3).
     if (attempt === undefined) return;
     ports.sendLeader(attempt.home, {
       kind: 'outcome-query',

@@ -46,7 +46,7 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   readonly sent?: SentChange;
   /** In the home: what the other parts remove. Quotas limit the sum of all parts. */
   freed?: { readonly tuples: number; readonly bytes: number } | undefined;
-  /** Set once it has met a tuple that a client has. See SentChange. */
+  /** Deadline for waiting for busy tuples. See `SentChange.busyEndMs`. */
   busyEndMs?: number | undefined;
   /** When it first had to wait for a hold, in monotonic ms. */
   heldSinceMs?: number;
@@ -245,7 +245,8 @@ export class Parts {
       if (mayWait()) blocked.wait(blocker, age, again);
       return true;
     }
-    // T2: a change of a claimed tuple keeps its revision, so the entry would not notice one in flight.
+    // T2: wait for in-flight changes of the tuples that were read. A claimed tuple keeps its revision when it changes,
+    // so the entry's own check would miss the conflict.
     const locked =
       footprint.readTuples.find((tuple) => locks.isChanging(tuple)) ??
       changed.find((tuple) => !this.#isFree(tuple, reads));
@@ -265,8 +266,8 @@ export class Parts {
   }
 
   /**
-   * Whether a change of the tuple can be logged now. While a take waits for it, no other change joins those in flight.
-   * Otherwise clients that keep changing it would keep it locked.
+   * Whether a change of the tuple can be logged now. Changes of one tuple can be pipelined, but not while another call
+   * waits for it: otherwise a steady stream of changes would keep it locked forever.
    */
   #isFree(tuple: TupleId, reads: readonly OpenRead[]): boolean {
     const { locks, state, holds } = this.#context;
@@ -292,7 +293,10 @@ export class Parts {
     return ready.length === 0 || queues.admitted(ready).length === ready.length;
   }
 
-  /** A key is absent for good only when the receipt of its last tuple has arrived. */
+  /**
+   * Finds a handed-over tuple with a key that the transaction read as absent. Until its receipt arrives, that tuple can
+   * return to the space, so the absence is not final.
+   */
   #handedWithKey(space: SpaceId, { absent }: Checks): TupleId | undefined {
     const { state } = this.#context;
     for (const each of state.tuples.counts(space).handed > 0 ? absent : []) {
@@ -315,7 +319,10 @@ export function checksOf(reads: readonly OpenRead[], since: Checks['since']): Ch
   };
 }
 
-/** Whether a part would lock a tuple or a key that another one waits to change, or has a template that may. */
+/**
+ * Whether `part` would lock a tuple or key that `waiting` wants to change. Any template read in `part` counts as a
+ * collision.
+ */
 function collide(waiting: Footprint, part: Footprint): boolean {
   if (waiting.space !== part.space) return false;
   const tuples = new Set(waiting.effects.map(({ tuple }) => tuple));

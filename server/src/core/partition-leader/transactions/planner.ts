@@ -42,8 +42,9 @@ export interface Planning {
 }
 
 /**
- * Calls `done` in the turn for which the plan is right. That is now, unless a search for an increment needs slices.
- * `stale` means that the read of a take is no longer valid, or that other entries keep invalidating the searches.
+ * Calls `done` with a plan that is valid only in the turn of that call. The call is synchronous unless an increment's
+ * search needs several turns. `stale` means that the read of a take is no longer valid, or that other entries keep
+ * invalidating the searches.
  */
 export function planChanges(
   context: LeaderContext,

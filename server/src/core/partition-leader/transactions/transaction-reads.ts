@@ -135,7 +135,9 @@ export class TransactionReads {
     else this.#awaitTurn(call);
   }
 
-  /** Otherwise each read without a caller would still get a hold, and keep it until that lapses. */
+  /**
+   * Drops a read whose caller has gone. Otherwise it would still get a hold, and block others until the hold lapses.
+   */
   cancel(from: RouterId, call: CallId): void {
     const pending = this.#pending.get(callKey(from, call));
     if (pending !== undefined) this.#end(pending);
@@ -159,7 +161,10 @@ export class TransactionReads {
     return true;
   }
 
-  /** T11: after a conflict, a read waits for older holds, and then for all that could still change its answer. */
+  /**
+   * T11: after a conflict, a read waits for older holds, and then for the in-flight entries and intents that could
+   * change its answer. Before a conflict, it waits only for intents.
+   */
   #awaitTurn(call: PendingRead): void {
     if (call.isOver) return;
     const { openReads, holds, blocked } = this.#context;
@@ -342,7 +347,7 @@ export class TransactionReads {
       this.#fail(call, rejection);
       return;
     }
-    // The plan has rows, and these are only valid while their tuples stay.
+    // The plan refers to rows, which can be reused once their tuples are gone. So watch those tuples during the search.
     const planned = openReads.open(
       call.space,
       call.transaction.age,
@@ -395,7 +400,10 @@ export class TransactionReads {
     else this.#continue(call, plan, search, done);
   }
 
-  /** Holds the tuples of a take. It finds too few only if there is none that another call may give back. */
+  /**
+   * Chooses and holds the tuples of a take. Before it answers with too few, it waits for matches that other calls may
+   * still release.
+   */
   #choose(call: PendingRead, query: Query, plan: Plan, { free, more }: Choice): void {
     const { state } = this.#context;
     const { space, template, max } = query;
@@ -476,7 +484,8 @@ export class TransactionReads {
 
   /** Lets a take look again when a match may have become free. Returns false if none will. */
   #awaitsMore(call: PendingRead, more: Finding, intents: readonly Intent[]): boolean {
-    // T10: several writers could always have a new intent. The commit checks those that come later.
+    // T10: steady writers could starve the take, so wait for intents only once, unless a match is locked. The commit
+    // checks later intents.
     const mustWait = intents.length > 0 && (!call.hasAwaitedIntents || more.hidden !== 0);
     call.hasAwaitedIntents ||= mustWait;
     if (mustWait) this.#afterIntents(call, intents);
@@ -605,8 +614,8 @@ export class TransactionReads {
   }
 
   /**
-   * Needs no confirmation of the leadership (L2), because the commit gets one. An answer that depends on an increment
-   * of the transaction also depends on the tuples that this can change.
+   * Registers the read and answers it. The leadership need not be confirmed (L2), because the commit does that. If the
+   * transaction has increments, the read also depends on the matches of their templates.
    */
   #answer(call: PendingRead, found: ReadSet, answer: Found | Counted): void {
     const { openReads } = this.#context;

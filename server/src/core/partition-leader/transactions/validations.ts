@@ -49,7 +49,10 @@ export class Validations {
       });
   }
 
-  /** T12. Their transaction has all its tuples, and waits for no other, so no deadlock can follow. */
+  /**
+   * T12: gives these holds the oldest age, so that they block older transactions too. This cannot deadlock, because
+   * their transaction already holds all its tuples and waits for no other.
+   */
   #keepHolds(from: RouterId, { call, space, reads: ids }: Validate): void {
     const { openReads, holds } = this.#context;
     const reads = openReads.allOf(space, ids);

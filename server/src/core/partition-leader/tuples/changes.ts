@@ -1,7 +1,6 @@
 /**
- * What all kinds of changes share: how they wait, are logged and are answered. Every change ends in one log
- * entry, even if it finds nothing to do. So a repeated message gets the stored result, and a late copy has no
- * effect.
+ * Shared logic of all changes: waiting, logging and answering. Every change logs one entry, even if it finds nothing to
+ * do. This makes retries idempotent: a resent message gets the stored result, and a late duplicate has no effect.
  */
 
 import type { PartitionId, RouterId, TupleId } from '../../../base/ids.ts';
@@ -22,20 +21,23 @@ import type { OutboxMessages } from './outbox-delivery.ts';
 const deliveryMsMax = 1_000;
 /** A commit waits at most this long for the splits and merges of other partitions, in ms. Less than the timeout of a call. */
 const layoutWaitMsMax = 9_000;
-/** A new leader lets a change wait at least this long for a busy tuple, in ms. It may have waited only for the election. */
+/** Minimum wait for a busy tuple, in ms. A resent change may have spent all its earlier wait on the election. */
 const busyMsMin = 1_000;
 
 /** A change that a client has requested, and the router that gets the answer. */
 export interface SentChange {
   readonly from: RouterId;
   readonly message: Mutate & Pick<ToLeader, 'layout'>;
-  /** Its place among the calls that wait, once it has waited or retried. A commit can be older: see `id` in tuplet.v1.Transaction. */
+  /**
+   * Orders the change among waiting calls. Set when it first waits or retries. A commit can have an older age of its
+   * own: see `id` in tuplet.v1.Transaction.
+   */
   readonly age?: number;
-  /** Set once it has met a tuple that a client has: until when it waits for such tuples, in monotonic ms. */
+  /** Deadline for waiting for busy (claimed or handed-over) tuples, in monotonic ms. Set at the first such tuple. */
   readonly busyEndMs?: number;
   /** For a commit: the partition of the last such tuple. */
   readonly busyIn?: PartitionId;
-  /** Set once it has met a partition that splits or merges: until when it waits for such partitions. */
+  /** Deadline for waiting for splits and merges of other partitions, in monotonic ms. Set at the first such wait. */
   readonly layoutWaitEndMs?: number;
 }
 
@@ -69,7 +71,10 @@ export class Changes {
     if (sent.message.operation === undefined) this.#unanswered.set(sent.message, sent);
   }
 
-  /** Y2: tells their routers that the next leader can get the tracked changes. No entry may be in flight. */
+  /**
+   * Y2: answers each tracked change with a definite NOT-LEADER, so that its router can safely resend it to the next
+   * leader. Call it only when no entry is in flight.
+   */
   returnUnanswered(): void {
     for (const sent of this.#unanswered.values())
       this.answer(sent, { kind: 'not-leader', definite: true });
@@ -158,8 +163,8 @@ export class Changes {
   }
 
   /**
-   * Waits until a client no longer has a tuple. Rejects the change if that takes too long. For a tuple of another
-   * partition, it only pauses.
+   * Retries the change when the claim or hand-over of `tuple` is over, or rejects it with TUPLE_BUSY at the deadline. A
+   * tuple in another partition cannot be watched, so pass `pauseMs` to retry after a pause instead.
    */
   awaitHolder(sent: SentChange, tuple: TupleId, pauseMs?: number): void {
     const { nowMs, busy } = this.#context;
@@ -170,7 +175,7 @@ export class Changes {
       this.reject(sent, rejection);
       return;
     }
-    // Otherwise its router would take the rejection of the next leader for an unknown outcome.
+    // Track it for a definite NOT-LEADER, or its router would report the next leader's rejection as an unknown outcome.
     this.#unanswered.set(sent.message, sent);
     const resume = (): void => {
       this.#context.release(sent.message);

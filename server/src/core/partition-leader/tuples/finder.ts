@@ -26,8 +26,8 @@ export interface Found {
   /** Whether there are at least `min` matches. */
   readonly isEnough: boolean;
   /**
-   * If there would be enough with matches that are locked or about to expire: the one to wait for. Then the
-   * answer must not be "nothing found" (W2). Otherwise 0.
+   * The tuple to wait for if the take would have enough when locked or expiring matches are counted, or else 0. If it
+   * is set, the answer must not be "nothing found" (W2).
    */
   readonly hidden: TupleId | 0;
   /** Whether a queue is still being built or waits for its share, and may have more matches. */
@@ -87,7 +87,8 @@ export class Finder {
       for (const [tuple, takenMs] of queue.blocked > 0 ? queue.handed : []) {
         if (Math.floor(takenMs) > arrivalMs) continue;
         own ??= new Set(session === undefined ? [] : state.sessions.handedTo(session));
-        // Another client may have died. The take's own one is alive, even if it was busy for long.
+        // Another session's client may be dead, so its time runs from when it took the job. This take's own client is
+        // alive, so its time runs from this take's arrival.
         const endMs = (own.has(state.tuples.rowOf(tuple)) ? arrivalMs : takenMs) + receiptMs;
         if (endMs <= nowMs) continue;
         busy.wait(tuple, { endMs, resume });
@@ -217,9 +218,9 @@ export class Finder {
   }
 
   /**
-   * The match to wait for, if so many of these rows match. That is the last locked one: older ones are usually
-   * released first, so the take searches again only once. Or the first expiring one, because expired tuples
-   * are removed together. Undefined if comparing them needs more than one turn.
+   * Returns the match to wait for if at least `lacking` of these rows match, or else 0. Picks the last locked match:
+   * older locks are usually released first, so the take searches again only once. Without a locked match, picks the
+   * first expiring one, because expired tuples are removed together. Undefined if comparing needs more than one turn.
    */
   #hidden(walk: Walk | QueueWalk, rows: readonly Row[], lacking: number): TupleId | 0 | undefined {
     const { state, locks } = this.#context;

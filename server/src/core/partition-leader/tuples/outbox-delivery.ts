@@ -9,7 +9,7 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { Takes } from './takes.ts';
 
-/** The pause before a repetition doubles up to this often. Otherwise the copies would keep a slow receiver slow. */
+/** How often the resend backoff doubles. Without backoff, duplicates would keep a slow receiver slow. */
 const doublingsMax = 2;
 
 /** The progress of the outbox messages to one partition. */
@@ -218,7 +218,7 @@ export class OutboxMessages {
   #isWritten({ partition, number }: OutboxMessagePlace): boolean {
     if (number <= this.#delivery(partition).written) return true;
     const oldest = this.#context.state.outbox.to(partition)[0]?.number;
-    // A result that has moved here names the numbers of another outbox, which was empty then.
+    // A result inherited in a split or merge has the numbers of another outbox, which was empty by then.
     return oldest === undefined || number < oldest || number > this.#lastTo(partition);
   }
 

@@ -24,7 +24,10 @@ export class TakeMatches {
   #search: Search;
   /** The search ends at so many matches. */
   #max: number;
-  /** Set behind a backlog: the first jobs that can begin together. The search skips all jobs that they would hold back. */
+  /**
+   * Set once the search skips a backlog: the first jobs that can run concurrently. The search then skips all jobs that
+   * these would hold back.
+   */
   #runnable: readonly TupleId[] | undefined;
   /** How many searches have found no more runnable jobs than the one before. */
   #setbacks = 0;

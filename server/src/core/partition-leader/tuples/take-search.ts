@@ -18,7 +18,10 @@ interface TakeSearchOptions<Choice> {
   choose(known: Known): Choice | undefined;
 }
 
-/** More than 1, because other calls can have used up a turn. */
+/**
+ * Attempts without progress before a search counts as stalled. Above 1, because other calls may have used up a turn's
+ * budget.
+ */
 const stallsMax = 3;
 
 /**

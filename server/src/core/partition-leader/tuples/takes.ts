@@ -52,15 +52,15 @@ import { nextStates, noTuples, Waiter, type WaiterState, Waiters } from './waite
 const offerLapseMs = 200;
 
 /**
- * If a take should get later stages and this partition has none, others can offer theirs first for at
- * least this long, in ms. More than a round trip.
+ * How long a take that prefers later pipeline stages is paused if this partition has none, in ms. Longer than a round
+ * trip, so that other partitions can offer theirs first.
  */
 const laterStagesMs = 10;
 
-/** An acceptance counts as at most this slow, in ms, because its router may have been suspended. */
+/** Caps each sample of the acceptance latency, in ms, so that a suspended router cannot skew the average. */
 const acceptMsMax = 1_000;
 
-/** To look up the take for a job costs as much as letting about this many takes search. */
+/** Finding the waiting take for one job costs about as much as running the searches of this many takes. */
 const takesPerHead = 4;
 
 const holdLost = {
@@ -103,13 +103,13 @@ export class Takes {
   #offers: Offer[] = [];
   #offerCount = 0;
   /**
-   * W3: a moving average of the time from an offer to its acceptance. If offers lapsed earlier, each tuple would be offered
-   * to one take after the other, and overloaded nodes would do nothing else.
+   * W3: moving average of the time from an offer to its acceptance. Offers must outlast it, or an overloaded node would
+   * do nothing but offer the same tuple to one take after another.
    */
   #acceptMs = 0;
   /**
-   * For each slot, how many tuples entries in flight write or change, without those that a take gets
-   * with the same entry. Spaces share the numbers.
+   * For each slot, the number of tuples that in-flight entries write or change, except those handed over by the same
+   * entry. All spaces share these counters.
    */
   readonly #writes = new Int32Array(limits.slotCount);
   readonly #offsets = new FieldOffsets();
@@ -154,7 +154,7 @@ export class Takes {
     }
     const before = this.#all.get(operation);
     if (before?.state === 'logged' || before?.state === 'confirming') {
-      // The connection was interrupted. The outcome that is on its way is the answer.
+      // The take was resent after a broken connection. Answer the new call with the pending outcome.
       before.router = from;
       before.call = call;
       before.isWaitEnded = waitEnded;
@@ -220,8 +220,8 @@ export class Takes {
   }
 
   /**
-   * The tuples of an offer, or else other matches. Under overload every offer lapses, and its tuples go to the next
-   * take. With a MISS for each of them, the takes would be repeated in vain, and add to the overload.
+   * Returns the offered tuples or, if the offer lapsed and they are gone, other free matches. Under overload every
+   * offer lapses. Answering each with MISS would only cause retries that add to the load.
    */
   #accepted(waiter: Waiter): readonly TupleId[] {
     if (this.#canHand(waiter)) return waiter.tuples;
@@ -264,7 +264,10 @@ export class Takes {
     if (epoch === this.#context.epoch) this.#pause(waiter);
   }
 
-  /** W5: the take has ended. If an entry is in flight, its tuples return when the client says so. */
+  /**
+   * W5: the router has withdrawn the take. If a hand-over is in flight, its tuples stay handed over until the client
+   * returns them.
+   */
   withdraw(from: RouterId, message: Withdraw): void {
     const waiter = this.#waiterOf(from, message);
     if (waiter !== undefined) this.#drop(waiter);
@@ -284,7 +287,10 @@ export class Takes {
     while (this.#line.count > 0 && this.#hasGivenOthers(tuple));
   }
 
-  /** Whether the first matching take got other tuples, so that this one may still be free. */
+  /**
+   * Serves the first waiting take that matches `tuple`. Returns true if that take may have chosen other tuples, so that
+   * this one may still be free for the next take.
+   */
   #hasGivenOthers(tuple: TupleId): boolean {
     const state = this.#context.state;
     const row = state.tuples.rowOf(tuple);
@@ -459,7 +465,10 @@ export class Takes {
     this.#writes[slot] = count;
   }
 
-  /** Logs an entry that writes tuples. Until it is applied, no take gets a newer one of their slots with its write. */
+  /**
+   * Logs an entry that writes tuples. Until it is applied, `receiver` hands over no newer tuple in the same slots, so
+   * takes still get the oldest match.
+   */
   logWrites(command: Command, slots: readonly Slot[], settle: Settle): void {
     for (const slot of slots) this.countWrite(slot, 1);
     this.#context.propose(command, (outcome, index) => {
@@ -480,7 +489,9 @@ export class Takes {
     );
   }
 
-  /** E2: the outcome of that hand-over. Undefined if the write had no effect. */
+  /**
+   * E2: finishes the hand-over to a take that `receiver` returned. `outcome` is undefined if the write had no effect.
+   */
   settleHandOver(waiter: Waiter, outcome: OperationOutcome | undefined): void {
     if (outcome === undefined) this.#searchAgain(waiter);
     else this.#end(waiter, outcome);
@@ -536,7 +547,7 @@ export class Takes {
         this.#pass(waiter);
         return;
       }
-      // After the hold, the newest jobs are only a guess.
+      // After the pause for later stages, the newest jobs are only a guess, so do not rank them as a later stage.
       this.#give(waiter, later ?? found.tuples, later !== undefined && waiter.heldUntilMs === 0);
       return;
     }
@@ -547,7 +558,10 @@ export class Takes {
     this.#sayEmpty(waiter, found);
   }
 
-  /** C6: a match that a read holds may be the best one. Otherwise a count could make takes ignore priorities. */
+  /**
+   * C6: delays PASS while a read holds a match, because that match may be the best one. Otherwise a concurrent count
+   * could make takes ignore priorities. Returns whether the take waits.
+   */
   #awaitsHold(waiter: Waiter, hidden: TupleId | 0): boolean {
     const { state, holds, blocked } = this.#context;
     if (hidden === 0 || waiter.isDirect || waiter.hasPassed) return false;
@@ -650,8 +664,8 @@ export class Takes {
   }
 
   /**
-   * W2: says once that nothing matches, when the wait has ended. An earlier answer would miss later writes.
-   * If a match is only locked, waits until it is released.
+   * W2: reports "no match" once, and only after the wait has ended, because an earlier answer would miss later writes.
+   * If a match is merely locked, waits for its release instead.
    */
   #sayEmpty(waiter: Waiter, found: Found): void {
     if (!waiter.isWaitEnded || waiter.isTold || found.isPending) return;
@@ -686,8 +700,8 @@ export class Takes {
   }
 
   /**
-   * The take gets no tuple while the leadership is confirmed (L2). If it is sent again meanwhile, this is
-   * its answer, too.
+   * Answers NOTHING once a quorum has confirmed the leadership (L2). Until then the take can get no tuple, and a resent
+   * copy gets the same answer.
    */
   #sayNothing(waiter: Waiter): void {
     this.#enter(waiter, 'confirming');

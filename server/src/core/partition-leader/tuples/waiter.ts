@@ -79,7 +79,9 @@ export class Waiter extends WaitingCall {
   isTold = false;
   /** Whether the take must end without a tuple, unless one is already on its way. */
   isCancelled = false;
-  /** When it can get other tuples than later stages, in ms. 0 if it has not waited for those. */
+  /**
+   * Until when the take is paused so that other partitions can offer later pipeline stages, in ms. 0 if it never was.
+   */
   heldUntilMs = 0;
   /** Number of its latest offer, even if that has expired. 0 if there was none. */
   offer = 0;

@@ -18,7 +18,9 @@ export class Writes {
     this.#changes = changes;
   }
 
-  /** T11: a write waits for a transaction that has conflicted before, and has read where it writes. */
+  /**
+   * T11: logs the write, but first waits for any older transaction that holds a read which the write would invalidate.
+   */
   write(sent: SentChange, change: WriteChange): void {
     const { state, holds, blocked } = this.#context;
     const { age = ageOfNow(this.#context) } = sent;

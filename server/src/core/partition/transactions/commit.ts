@@ -22,7 +22,9 @@ import { noRow, type Row } from '../store/rows.ts';
 import { prepareTuple } from '../tuples/write.ts';
 import { Plan } from './plan.ts';
 
-/** A lease or a claim that would end under an intent lasts this much longer, in ms. Replicas must agree on it. */
+/**
+ * Extension of a lease or claim that would expire while an intent locks its tuple, in ms. Replicas must agree on it.
+ */
 export const graceMs = 50;
 
 const noBytes = new Uint8Array();
@@ -34,7 +36,8 @@ export function commit(
   state: GridParts,
   { part, prepared, batch }: CommitCommand,
 ): CommittedResult | undefined {
-  // T2: without an intent, only the leader knows about templates, and only up to this index.
+  // T2: only the leader can validate template reads, and it did so at index `since`. Without an intent, this entry must
+  // be the very next one.
   const { templates = none, since = 0 } = part.checks ?? {};
   if (templates.length > 0 && state.appliedIndex !== since + 1) return undefined;
   const planned = planPart(state, part);
@@ -79,7 +82,10 @@ function resultOf(
   return { written: { id: tuples.idOf(row), revision: rows.revision(row), leaseEndMs } };
 }
 
-/** T3, T5: tells the partitions that may have an intent. Returns where these messages are in the outbox. */
+/**
+ * T3, T5: sends the outcome, commit or abort, to each partition that may have an intent. Returns the places of these
+ * messages in the outbox.
+ */
 export function decide(
   state: GridParts,
   { attempt, space, partitions, layout }: AbortCommand,
@@ -126,7 +132,10 @@ function prepareEffect(state: GridParts, space: SpaceId, effect: Effect): Effect
   };
 }
 
-/** Even if an intent is aborted later, because takes must not exceed the limit meanwhile. */
+/**
+ * Counts the takes against their rate limits. Prepared takes count even if they are aborted later, or other takes could
+ * exceed the limit meanwhile.
+ */
 function countTakes({ tuples, definitions }: GridParts, effects: readonly Effect[]): void {
   for (const { tuple, isTaken } of effects)
     if (isTaken && tuple) definitions.countTake(tuples.rowOf(tuple));
@@ -201,8 +210,8 @@ function areUnchanged(
 }
 
 /**
- * T4: call it when the clock has moved on from `lastMs`. No lease and no claim ends while an intent relies on it,
- * because its transaction may already have committed.
+ * T4: extends the leases and claims that would expire while an intent relies on them, because its transaction may
+ * already have committed. Call it when the clock has advanced from `lastMs`.
  */
 export function postponeDeadlines(state: GridParts, lastMs: TimestampMs): void {
   const { tuples, intents, timestampMs } = state;

@@ -66,7 +66,10 @@ export class Plan {
   // Most plans need none of these.
   #byKey: Map<string, Draft> | undefined;
   #added: Map<number, Draft> | undefined;
-  /** What takes have removed. A program changes a record by taking and writing it, but not by deleting it. */
+  /**
+   * The tuples that takes have removed, so that a later write of the same key keeps their unknown fields. A take
+   * followed by a write is an update; a delete followed by a write is not.
+   */
   #taken: Map<Draft, Pick<Draft, 'row' | 'contents'>> | undefined;
 
   /** `isForRead`: the plan only shows a transaction its own changes, so claims and intents are no obstacles. */
@@ -306,7 +309,7 @@ export class Plan {
     if (!this.#isForRead) {
       const intent = intents.changerOf(row);
       if (intent !== undefined) return { kind: 'locked', intent };
-      // Its take may have returned already, and then the receipt is on its way.
+      // The tuple is handed over. The client's take may already have finished, with only the receipt still in flight.
       if (!tuples.rows.isPresent(row)) return { kind: 'busy', tuple: tuples.idOf(row) };
     }
     return this.#newDraft(row, position);

@@ -25,7 +25,7 @@ export interface TupleParts extends EventParts {
   tupleCounter: number;
 }
 
-/** From this time on (2020), the clock raises counters. Replicas must agree on these three numbers. */
+/** The start of the clock in tuple ids (2020). Replicas must agree on this and the next two constants. */
 const clockStartMs = 1_577_836_800_000;
 /** A partition that writes faster runs ahead of the clock for a while. */
 const countersPerMs = 8;

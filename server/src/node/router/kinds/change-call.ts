@@ -31,8 +31,8 @@ export interface PartOutcome {
 }
 
 /**
- * The parts of a change in one layout. Only a call by id has several (Y5). Repeating one of these is harmless, because
- * it either finds no tuple, or has the same effect again.
+ * The parts of a change in one layout. Only a call by tuple id has several parts (Y5), and each is idempotent: a retry
+ * either finds no tuple or has the same effect.
  */
 export type ChangePlan = readonly Part[];
 
@@ -87,8 +87,9 @@ function unsent(part: Part, isInDoubt = false, firstSentMs?: number): OpenPart {
 }
 
 /**
- * Unlike other calls, a change cannot simply begin again, because it may have had an effect. It is resent only if
- * it has an identity that the partition recognizes, or if the last leader has confirmed that it did not log it.
+ * Unlike other calls, a change cannot simply restart, because it may already have taken effect. It is resent only if it
+ * has an operation id, so that the partition can deduplicate it, or if the last leader confirmed that it never logged
+ * the change.
  */
 export class ChangeCall implements Call {
   readonly #ports: CallPorts;

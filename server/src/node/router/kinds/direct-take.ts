@@ -118,7 +118,7 @@ export class DirectTake implements Call {
     );
   }
 
-  /** If a tuple is already on its way, it returns when the client closes the take. */
+  /** If a hand-over is already logged, its tuples return to the space when the client closes the operation. */
   abandon(): void {
     const operation = this.#operation;
     if (this.#epoch !== undefined)

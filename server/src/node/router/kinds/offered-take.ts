@@ -107,7 +107,10 @@ export class OfferedTake implements Call {
     }
   }
 
-  /** C3: an acceptance must end first. If it misses, the take is sent to that partition again. */
+  /**
+   * C3: the take cannot be rerouted while an acceptance is in flight. After a MISS, it is resent to the partition that
+   * moved.
+   */
   moved(partition: PartitionId): boolean {
     if (this.#acceptance === undefined) return false;
     this.#mark(this.#partitions.indexOf(partition), declined);
@@ -206,8 +209,8 @@ export class OfferedTake implements Call {
   }
 
   /**
-   * C6: accepts the best offer when no other is expected. A worker that needs room waits for all partitions, because it
-   * stops if it gets the wrong job.
+   * C6: accepts the best offer once no other is expected, or after `compareMsMax`. A worker whose results wait for room
+   * waits for all partitions, because the wrong job would stall it.
    */
   #choose(): void {
     if (this.#best === undefined) return;
@@ -228,7 +231,10 @@ export class OfferedTake implements Call {
     this.#send(this.#partitions.indexOf(best.partition));
   }
 
-  /** The leader with the best offer is gone. An acceptance would keep the take from other partitions until it is back. */
+  /**
+   * The leader that made the best offer is gone. Accepting that offer would block the take until the partition is
+   * reachable again, so decline it and ask the others again.
+   */
   #dropBest(best: Offer): void {
     this.#forgetBest();
     this.#decline(best);
@@ -246,7 +252,10 @@ export class OfferedTake implements Call {
       if (this.#is(each, declined)) this.#send(each);
   }
 
-  /** X4: the partitions that have more tuples, after the one at `winner` has handed over these. */
+  /**
+   * X4: the partitions that probably have more matches: those whose offers were declined, and the winner if it filled
+   * the take.
+   */
   #backlogs(winner: number, result: Result): readonly PartitionId[] | 'ranked' {
     if (!this.#isByAge) return 'ranked';
     const isFilled = result.kind === 'handed' && result.tuples.length === this.query.max;

@@ -48,7 +48,10 @@ function originalBytes({ reasons, steps }: Original): number {
   return bytes;
 }
 
-/** The partition of the first tuple decides. After a split it still has the result of an earlier attempt (Y3). */
+/**
+ * Sends the batch to the partition of its first tuple. Even after a split, that partition has the result of any earlier
+ * attempt, so a retry is deduplicated (Y3).
+ */
 function planBatch(request: WriteRequest, space: RoutedSpace, age: number): ChangePlan | Failure {
   const placed = placeAll(request, space);
   if (isFailure(placed)) return placed;

@@ -114,14 +114,15 @@ function conclude(
       space.id,
       reads.filter(({ partition }) => partition !== home),
     );
-  // X5: a repeated completion conflicts with its own first copy, and its function must not run again.
+  // X5: a resent completion conflicts with its own first attempt. Check the claim before reporting CONFLICT, or the
+  // client would rerun a transaction that has already committed.
   if (isVeto) confirmVeto(committing, { ...request.transaction, reads: [] }, answer);
   else ports.answer(number, answer);
 }
 
 /**
- * T7: a program acts on an error such as CONDITION_FAILED. So that error only counts if the claims and the reads in all
- * partitions are still valid.
+ * T7: applications act on errors such as CONDITION_FAILED, so report the veto only if the transaction's first claim and
+ * all its reads are still valid. Otherwise report the lost claim or the conflict.
  */
 function confirmVeto(
   { ports, spaces, number, space }: Committing,
@@ -152,7 +153,7 @@ function confirmVeto(
   askFrom(0);
 }
 
-/** Only a watch tells why a claim has ended. */
+/** A commit reports a cancelled tuple as CLAIM_LOST. Only WatchClaim gives the exact reason. */
 function asClaimError(failure: Failure): Failure {
   return failure.reason === 'TUPLE_CANCELLED' ? { ...failure, reason: 'CLAIM_LOST' } : failure;
 }

@@ -22,8 +22,8 @@ interface GrowingPart extends RequestedPart {
 }
 
 /**
- * The home has the first change with the highest rank (protocol T3). It needs no intent, so it is best where records
- * are busy.
+ * The partition of the first change with the highest rank becomes the home (protocol T3). The home usually commits
+ * without an intent, so the changes that are most likely to hit contended records rank highest.
  */
 const homeRanks: Record<Action['kind'], number> = {
   increment: 3,
@@ -60,7 +60,7 @@ export function partsOf(
     for (const placed of all) {
       const { partition, action } = placed;
       const part = partIn(partition);
-      // Claims come first, because they allow the changes of their tuples.
+      // Claims come first: a transaction can change a claimed tuple only after it has presented the claim.
       if (action.kind === 'claim') part.changes.unshift({ position, action });
       else part.changes.push({ position, action });
       if (action.kind === 'take' && action.read !== undefined) part.reads.push(action.read);
