@@ -471,6 +471,26 @@ test('a commit of only reads waits for a conflict only if it asks for that [15.1
   ]);
 });
 
+testInLayouts(
+  'a transaction that counts, and replaces one record with another, fits into a full space [10.10]',
+  async (t, { client, space }) => {
+    await space.writeMany(range(8).map((key) => ['record', key]));
+    await client.admin.setSpaceQuotas(bank, { maxTuples: 8 });
+    for (const key of range(24))
+      await space.transact(async (tx) => {
+        await tx.count(['record', m.int]);
+        if (key % 3 === 0) tx.delete('record', key);
+        if (key % 3 === 1) await tx.take(['record', key]);
+        tx.write(['record', key + 8]);
+        if (key % 3 === 2) tx.delete('record', key);
+      });
+    const growing = space.transact(async (tx) => {
+      tx.write(['record', await tx.count(['record', m.int])]);
+    });
+    t.is((await errorOf(t, growing)).reason, 'SPACE_FULL');
+  },
+);
+
 test('a commit cannot name a claim twice [15.8]', async (t) => {
   const { space } = await startHouse(t);
   await space.write(['order', 1]);

@@ -54,7 +54,7 @@ ${examples(
   "redrive --space mail '...'              # the whole space",
 )}`,
     );
-  changeCommand(program, 'cancel', 'delete tuples in any state; this cannot be undone')
+  changeCommand(program, 'cancel', 'delete tuples, even running jobs; this cannot be undone')
     .addOption(statesOption(cancelledStates, 'all'))
     .option('--reason <text>', 'a message for workers and the history; it does not select tuples')
     .addOption(

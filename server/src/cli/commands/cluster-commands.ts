@@ -31,7 +31,7 @@ import {
 } from '@tuplet/tools/machines';
 import { pause } from '@tuplet/tools/pause';
 import { say } from '@tuplet/tools/terminal';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { isLoopback } from '../../base/address.ts';
 import { levels, levelsText, supports } from '../../schema/levels.ts';
 import { version } from '../../version.ts';
@@ -300,7 +300,9 @@ function addSplit(cluster: Command): void {
   )
     .argument('[partition]', 'number of the partition', parseCount(1))
     .option('--tag <tag>', 'divide the keys of this tag instead, for example before a large import')
-    .option('--space <name>', 'the space of the tag', 'default')
+    .addOption(
+      new Option('--space <name>', 'the space of the tag').env('TUPLET_SPACE').default('default'),
+    )
     .addHelpText('after', examples('cluster split 3', 'cluster split --tag order --space shop'))
     .action(
       withClient(

@@ -27,7 +27,7 @@ import type {
   ToLeader,
 } from '../../schema/gen/coordination.ts';
 import type { Command } from '../../schema/gen/log.ts';
-import { earlierOf } from '../partition/apply.ts';
+import { storedOutcome } from '../partition/apply.ts';
 import { holdsBack } from '../partition/grid/definition.ts';
 import { jobsWork } from '../partition/jobs/job-work.ts';
 import type { Outcome } from '../partition/outcome.ts';
@@ -171,7 +171,7 @@ export class Leader implements RowObserver {
     const { state } = this.#context;
     const isKnown = message.kind === 'take' && state.sessions.known(message.operation.session);
     const { layout } = state.family;
-    return (isKnown && earlierOf(state, message.operation)) || { kind: 'moved', layout };
+    return (isKnown && storedOutcome(state, message.operation)) || { kind: 'moved', layout };
   }
 
   /** How many tuples this leader has changed or read. */

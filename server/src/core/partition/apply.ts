@@ -437,7 +437,7 @@ function returnUnreceived(state: PartitionParts, held: readonly Row[]): void {
  * Deduplicates an operation: returns its stored result, or STOP if its session does not admit it. Undefined if the
  * operation can take effect. Results are kept while their session is open, or for a limited time for a request id.
  */
-export function earlierOf(
+export function storedOutcome(
   state: PartitionParts,
   operation: Operation,
 ): OperationOutcome | undefined {
@@ -471,7 +471,7 @@ function begin(
     if (operation.opens === true) state.sessions.know(operation.session);
     raiseLowWatermark(state, operation.session, operation.lowWatermark);
   }
-  return earlierOf(state, operation);
+  return storedOutcome(state, operation);
 }
 
 /** Stores the result of a change and returns it. */

@@ -332,7 +332,7 @@ export class Exchange {
       const plain = this.#listener(call);
       const listener = clients?.counting({ caller, peer: this.#peer }, request, plain) ?? plain;
       const number = router.call(request, listener, callId, caller?.owner);
-      if (router.pressed !== undefined) this.#pressure.met(router.pressed);
+      if (router.overloaded !== undefined) this.#pressure.met(router.overloaded);
       // The call may already be answered, or an answer may have ended the stream.
       if (this.#gone) router.abandon(number);
       if (!this.#open.has(callId)) return;

@@ -34,6 +34,7 @@ export interface OpenCall {
    * wait. (Infinity would cost memory: V8 allocates an object for it.)
    */
   waitEndMs: number | undefined;
+  isCancelled: boolean;
   /** Why the router ends the call. Undefined if the client cancelled it. */
   ending: Failure | undefined;
   /** Neighbours in the list of open calls. Only `OpenCalls` changes them. */

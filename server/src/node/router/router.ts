@@ -140,7 +140,7 @@ export class Router {
   /** Number of tuples read in each space. */
   readonly #reads: Map<SpaceId, number> = new Map();
   /** The earliest time at which a non-waiting call can time out. */
-  #promptMs = Number.POSITIVE_INFINITY;
+  #nextTimeoutMs = Number.POSITIVE_INFINITY;
   /** Deadlines of waiting calls: first the end of the wait, then the final deadline. */
   readonly #deadlines: DeadlineHeap = new DeadlineHeap();
   readonly #isOpen = (number: CallId): boolean => this.#calls.has(number);
@@ -162,7 +162,7 @@ export class Router {
   #nextTickMs = Number.POSITIVE_INFINITY;
   #flushing = false;
   #closed = false;
-  #pressed: PartitionId | undefined;
+  #overloaded: PartitionId | undefined;
   #settled: (() => void) | undefined;
 
   constructor(options: {
@@ -239,7 +239,7 @@ export class Router {
    * `owner`, the sessions of other users do not exist for it.
    */
   call(request: Request, listener: AnswerListener, tag = 0, owner?: SessionOwner): CallId {
-    this.#pressed = undefined;
+    this.#overloaded = undefined;
     const rejection = this.#rejection(request, owner);
     if (rejection !== undefined) {
       listener(rejection, tag, 0);
@@ -308,8 +308,8 @@ export class Router {
    * The partition that the latest call was sent to, if it is overloaded. Callers should then slow
    * down.
    */
-  get pressed(): PartitionId | undefined {
-    return this.#pressed;
+  get overloaded(): PartitionId | undefined {
+    return this.#overloaded;
   }
 
   /** Whether a partition accepts more messages. If not, callers should slow down. */
@@ -328,7 +328,7 @@ export class Router {
     bytes = 0,
     owner?: SessionOwner,
   ): CallId {
-    this.#poll();
+    this.#readClock();
     const number = this.#newNumber();
     const session = owner?.doubtful(request);
     const made =
@@ -358,11 +358,12 @@ export class Router {
       accountBytes: owner === undefined ? 0 : this.#accountBytes(request, bytes),
       use: useOf(request),
       waitEndMs,
+      isCancelled: false,
       ending: undefined,
       previous: undefined,
       next: undefined,
     });
-    if (!waits) this.#promptMs = Math.min(this.#promptMs, now + callMsMax);
+    if (!waits) this.#nextTimeoutMs = Math.min(this.#nextTimeoutMs, now + callMsMax);
     else if (waitEndMs !== undefined) this.#deadlines.set(number, waitEndMs);
     made.start();
     this.#schedule();
@@ -388,6 +389,15 @@ export class Router {
         run((now) => (isSeen ? makeCall(this.#maker, number, now) : noMapLeader)),
       ),
     );
+  }
+
+  #moved(open: OpenCall, partition: PartitionId, layout: number): void {
+    if (open.call.moved?.(partition, layout) === true) return;
+    if (open.isCancelled) {
+      // MOVED promises that the call has had no effect.
+      open.call.abandon?.();
+      this.#answer(open.number, { kind: 'cancelled' });
+    } else this.#reroute(open, partition, layout);
   }
 
   /** Y4: restarts a call that got MOVED, as soon as this node's map has caught up with `layout`. */
@@ -440,7 +450,7 @@ export class Router {
     const begin = (make: (now: Request) => Call | Failure): void => {
       const open = this.#calls.get(number);
       if (open === undefined) return;
-      this.#poll();
+      this.#readClock();
       const real = make(begunAt(request, beganMs, this.#nowMs));
       if (isFailure(real)) this.#answer(number, rejection(request, real));
       else {
@@ -456,7 +466,7 @@ export class Router {
   }
 
   /** Reads the clock once per event. All work for this event uses the same time. */
-  #poll(): void {
+  #readClock(): void {
     this.#nowMs = this.#clock.monotonicMs();
   }
 
@@ -479,11 +489,12 @@ export class Router {
   cancel(number: CallId): void {
     const open = this.#calls.get(number);
     if (open === undefined || open.waitEndMs === noWait) return;
-    this.#poll();
+    this.#readClock();
     // After a cancel, the call has as much time for its answer as after the end of its wait.
     if (open.waitEndMs !== undefined || !this.#deadlines.has(number))
       this.#deadlines.set(number, this.#nowMs + waitGraceMs);
     open.waitEndMs = undefined;
+    open.isCancelled = true;
     open.call.cancel?.();
     this.#schedule();
   }
@@ -592,7 +603,7 @@ export class Router {
         afterLayout: (layout, run) => spaces.afterLayout(layout, run),
         after: (delayMs, run) =>
           this.#clock.after(delayMs, () => {
-            this.#poll();
+            this.#readClock();
             // `close` has removed all calls.
             if (this.#calls.size > 0) run();
           }),
@@ -616,7 +627,7 @@ export class Router {
       Object.assign(message, { layout: this.#calls.get(message.call)?.layout ?? layout });
     this.#partitions.send(to, this.id, message);
     this.#sentBytes += messageBytes(message);
-    if (this.#pressed === undefined && !this.#partitions.ready(to)) this.#pressed = to;
+    if (this.#overloaded === undefined && !this.#partitions.ready(to)) this.#overloaded = to;
   }
 
   #answer(number: CallId, answer: Answer): void {
@@ -680,14 +691,13 @@ export class Router {
   }
 
   #deliver(messages: readonly FromLeader[]): void {
-    this.#poll();
+    this.#readClock();
     for (const message of messages) {
       const open = this.#calls.get(message.call);
       if (open?.wireNumber !== message.call) {
         if (message.kind === 'offer') this.#withdraw(message);
       } else if (message.kind !== 'moved') open.call.receive?.(message);
-      else if (open.call.moved?.(message.partition, message.layout) !== true)
-        this.#reroute(open, message.partition, message.layout);
+      else this.#moved(open, message.partition, message.layout);
     }
     this.#schedule();
   }
@@ -706,8 +716,8 @@ export class Router {
     const visitFrom = (from: number): void => {
       const end = Math.min(from + visitsPerTurn, numbers.length);
       const endBytes = this.#sentBytes + visitBytesPerTurn;
-      this.#poll();
-      this.#pressed = undefined;
+      this.#readClock();
+      this.#overloaded = undefined;
       let at = from;
       for (; at < end && this.#sentBytes < endBytes; at += 1) {
         const open = this.#calls.get(numbers[at] ?? 0);
@@ -716,7 +726,7 @@ export class Router {
       this.#schedule();
       if (at === numbers.length) done?.();
       else if (at === end) this.#clock.soon(() => visitFrom(at));
-      else this.#whenReady(this.#pressed, this.#nowMs + holdMsMax, () => visitFrom(at));
+      else this.#whenReady(this.#overloaded, this.#nowMs + holdMsMax, () => visitFrom(at));
     };
     visitFrom(0);
   }
@@ -742,7 +752,7 @@ export class Router {
     const now = this.#nowMs;
     if (!this.#sessions.wantsTicks) this.#nextTickMs = Number.POSITIVE_INFINITY;
     else if (this.#nextTickMs === Number.POSITIVE_INFINITY) this.#nextTickMs = now + routerTickMs;
-    const dueMs = Math.min(this.#deadlines.nextMs, this.#promptMs, this.#nextTickMs);
+    const dueMs = Math.min(this.#deadlines.nextMs, this.#nextTimeoutMs, this.#nextTickMs);
     // Keep the timer if the deadline is later. It then fires too early and is set again, which
     // costs less than a new timer for each call.
     if (dueMs >= this.#timerMs || dueMs === Number.POSITIVE_INFINITY) return;
@@ -755,13 +765,13 @@ export class Router {
   #due(): void {
     this.#timer = undefined;
     this.#timerMs = Number.POSITIVE_INFINITY;
-    this.#poll();
+    this.#readClock();
     const now = this.#nowMs;
     for (let number = this.#deadlines.takeDue(now); number !== undefined; ) {
       this.#callDue(number, now);
       number = this.#deadlines.takeDue(now);
     }
-    if (this.#promptMs <= now) this.#endPrompt(now);
+    if (this.#nextTimeoutMs <= now) this.#failTimedOutCalls(now);
     if (this.#nextTickMs <= now) {
       this.#nextTickMs = Number.POSITIVE_INFINITY;
       this.#sessions.tick();
@@ -773,15 +783,15 @@ export class Router {
    * Fails the non-waiting calls that have timed out. This scans the open calls, but runs only about once per
    * `callMsMax`, and when a longer timeout expires.
    */
-  #endPrompt(now: number): void {
-    this.#promptMs = Number.POSITIVE_INFINITY;
+  #failTimedOutCalls(now: number): void {
+    this.#nextTimeoutMs = Number.POSITIVE_INFINITY;
     for (const number of this.#calls.numbers()) {
       const open = this.#calls.get(number);
       if (open?.waitEndMs !== noWait) continue;
       const usualMs = open.beganMs + callMsMax;
       const dueMs = usualMs > now ? usualMs : open.beganMs + (open.call.timeoutMs ?? callMsMax);
       if (dueMs <= now) open.call.giveUp();
-      else this.#promptMs = Math.min(this.#promptMs, dueMs);
+      else this.#nextTimeoutMs = Math.min(this.#nextTimeoutMs, dueMs);
       if (usualMs > now) return;
     }
   }

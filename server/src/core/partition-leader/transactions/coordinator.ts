@@ -20,7 +20,7 @@ import type {
 } from '../../../schema/gen/coordination.ts';
 import type { AbortCommand, AttemptId, Command, StoredRejection } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
-import { earlierOf } from '../../partition/apply.ts';
+import { storedOutcome } from '../../partition/apply.ts';
 import { partWork } from '../../partition/entry-work.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { nameOf } from '../../partition/store/intents.ts';
@@ -108,7 +108,7 @@ export class Coordinator {
     const age = Math.min(change.age, (sent.age ?? change.age) + (change.age % agesPerMs));
     const { operation } = sent.message;
     // T6: a resent commit gets its stored result. Its reads were released, so checking them would report a conflict.
-    const earlier = operation && earlierOf(this.#context.state, operation);
+    const earlier = operation && storedOutcome(this.#context.state, operation);
     if (earlier?.kind === 'result') {
       this.#changes.settle(sent, earlier);
       return;
@@ -187,7 +187,9 @@ export class Coordinator {
     }
     this.#ask(attempt, others);
     const needsIntent = own.part.checks?.templates.length || busyIn === this.#context.partition;
-    if (needsIntent && attempt.open.size > 0) this.#prepareOwn(attempt);
+    // A part that exceeds a quota waits for the votes, because the other parts may make room.
+    if (needsIntent && attempt.open.size > 0 && this.#parts.fits(attempt.own, own))
+      this.#prepareOwn(attempt);
   }
 
   #prepareOwn(attempt: Attempt): void {
@@ -236,12 +238,12 @@ export class Coordinator {
       }),
     );
     for (const request of requests) attempt.open.set(request.part.partition, request);
-    for (const request of requests) this.#send(request);
+    for (const request of requests) this.#send(request, attempt);
   }
 
-  #send(request: Prepare): void {
+  #send(request: Prepare, { own }: Attempt): void {
     const { partition, ports } = this.#context;
-    if (request.part.partition === partition) this.participant.prepare(request);
+    if (request.part.partition === partition) this.participant.prepare(request, own.freed);
     else ports.sendLeader(request.part.partition, request);
   }
 
@@ -429,9 +431,9 @@ export class Coordinator {
   /** See `Leader.resendTo`. */
   resendTo(partition: PartitionId): void {
     this.#changes.resendTo(partition);
-    for (const { open } of [...this.#open.values()]) {
-      const request = open.get(partition);
-      if (request !== undefined) this.#send(request);
+    for (const attempt of [...this.#open.values()]) {
+      const request = attempt.open.get(partition);
+      if (request !== undefined) this.#send(request, attempt);
     }
   }
 
@@ -442,7 +444,7 @@ export class Coordinator {
       if (attempt.isLogged || nowMs < attempt.askAgainAtMs) continue;
       attempt.askAgainAtMs = nowMs + askAgainMs;
       if (nowMs < attempt.endMs)
-        for (const request of [...attempt.open.values()]) this.#send(request);
+        for (const request of [...attempt.open.values()]) this.#send(request, attempt);
       else {
         const [silent = this.#context.partition] = attempt.open.keys();
         const message = `partition ${silent} has not prepared the transaction within ${voteMsMax} ms`;

@@ -63,7 +63,8 @@ export class Participant {
     return this.#preparing.size + this.#context.state.intents.count;
   }
 
-  prepare(message: Prepare): void {
+  /** Only the home passes `freed`: see PartRequest. */
+  prepare(message: Prepare, freed?: PartRequest['freed']): void {
     const { state, nowMs, ports } = this.#context;
     const { attempt, age, space, part, isWork, layout = 0 } = message;
     const known = this.#preparing.get(nameOf(attempt));
@@ -86,6 +87,7 @@ export class Participant {
         reads,
         isWork,
         isPart: true,
+        freed,
         missing,
         heardAtMs: nowMs,
         work: 0,

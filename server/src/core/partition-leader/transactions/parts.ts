@@ -13,6 +13,7 @@ import type {
   Part,
   StoredRejection,
 } from '../../../schema/gen/log.ts';
+import type { RequestRejection } from '../../../schema/rejections.ts';
 import { encodeKey } from '../../partition/grid/key-checks.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { type Footprint, nameOf } from '../../partition/store/intents.ts';
@@ -139,6 +140,19 @@ export class Parts {
     });
   }
 
+  /** Whether the node and the quotas have room for the part now. */
+  fits(request: PartRequest, { footprint }: ReadyPart): boolean {
+    return this.#checkGrowth(request, footprint) === undefined;
+  }
+
+  #checkGrowth(
+    { isWork, isPart, freed }: PartRequest,
+    footprint: Footprint,
+  ): RequestRejection | undefined {
+    const growth = growthOfEffects(this.#context.state, footprint, isWork);
+    return rejectionOfGrowth(this.#context, { ...growth, isPart }, freed);
+  }
+
   conflict({ space, reads }: Pick<PartRequest, 'space' | 'reads'>): {
     kind: 'veto';
     rejection: StoredRejection;
@@ -170,11 +184,7 @@ export class Parts {
     if (handed !== undefined) return { kind: 'busy', tuple: handed };
     if (this.#awaitsOthers(request, footprint, reads, next)) return undefined;
     if (!this.#canStillTake(footprint, reads)) return this.conflict(request);
-    const rejection = rejectionOfGrowth(
-      this.#context,
-      { ...growthOfEffects(state, footprint, request.isWork), isPart: request.isPart },
-      request.freed,
-    );
+    const rejection = this.#checkGrowth(request, footprint);
     if (rejection !== undefined) return { kind: 'rejected', ...rejection };
     const locked = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
     return {

@@ -9,7 +9,7 @@ import type { Answer, Mutate, ToLeader } from '../../../schema/gen/coordination.
 import type { Command } from '../../../schema/gen/log.ts';
 import type { CommittedResult } from '../../../schema/gen/results.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
-import { earlierOf } from '../../partition/apply.ts';
+import { storedOutcome } from '../../partition/apply.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { lockedTooLong, tooManyDeliveries } from '../context/admission.ts';
 import { busyMsMax } from '../context/busy-tuples.ts';
@@ -189,7 +189,7 @@ export class Changes {
   /** Rejects a change before it is logged. If it already has a result, answers with that. */
   reject(sent: SentChange, { reason, message }: RequestRejection): void {
     const { operation } = sent.message;
-    const earlier = operation && earlierOf(this.#context.state, operation);
+    const earlier = operation && storedOutcome(this.#context.state, operation);
     if (earlier !== undefined) this.settle(sent, earlier);
     else this.answer(sent, { kind: 'rejected', reason, message });
   }

@@ -31,7 +31,7 @@ import type {
   Withdraw,
 } from '../../../schema/gen/coordination.ts';
 import type { Command, NewTuple } from '../../../schema/gen/log.ts';
-import { earlierOf } from '../../partition/apply.ts';
+import { storedOutcome } from '../../partition/apply.ts';
 import type { OperationOutcome } from '../../partition/outcome.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import { minTooLarge, rejectionOfTake, tooManyWaiters } from '../context/admission.ts';
@@ -142,7 +142,7 @@ export class Takes {
     const { call, operation, waitEnded, hold } = message;
     // T12: no other call comes between this and the search of the take.
     if (hold !== undefined) this.#context.openReads.closeAll(message.query.space, [hold]);
-    const earlier = earlierOf(this.#context.state, operation);
+    const earlier = storedOutcome(this.#context.state, operation);
     if (earlier !== undefined) {
       this.#context.answer(from, call, earlier);
       return;
@@ -201,7 +201,7 @@ export class Takes {
     if (isCurrent && waiter.state === 'logged') return;
     // The partition may not know the session yet. Then the take has no result here.
     const isKnown = state.sessions.state(operation.session) !== 'unknown';
-    const earlier = isKnown ? earlierOf(state, operation) : undefined;
+    const earlier = isKnown ? storedOutcome(state, operation) : undefined;
     if (earlier !== undefined) {
       if (waiter !== undefined) this.#drop(waiter);
       this.#context.answer(from, call, earlier);
@@ -284,14 +284,14 @@ export class Takes {
   /** W1: a tuple is ready and unlocked. The first waiting take that matches gets it. */
   free(tuple: TupleId): void {
     // That take may get other tuples instead. Then the next one can get this tuple.
-    while (this.#line.count > 0 && this.#hasGivenOthers(tuple));
+    while (this.#line.count > 0 && this.#serveFirstWaiter(tuple));
   }
 
   /**
    * Serves the first waiting take that matches `tuple`. Returns true if that take may have chosen other tuples, so that
    * this one may still be free for the next take.
    */
-  #hasGivenOthers(tuple: TupleId): boolean {
+  #serveFirstWaiter(tuple: TupleId): boolean {
     const state = this.#context.state;
     const row = state.tuples.rowOf(tuple);
     if (row < 0 || !state.tuples.rows.visible(row, state.timestampMs) || !this.#finder.isFree(row))
@@ -437,7 +437,7 @@ export class Takes {
    * entry is applied. The take must be direct and need only one tuple, and no older match may be in
    * flight.
    */
-  receiver(
+  reserveForWrite(
     space: SpaceId,
     { bytes, slot, delayMs }: NewTuple,
     isAlone: boolean,
@@ -466,7 +466,7 @@ export class Takes {
   }
 
   /**
-   * Logs an entry that writes tuples. Until it is applied, `receiver` hands over no newer tuple in the same slots, so
+   * Logs an entry that writes tuples. Until it is applied, `reserveForWrite` hands over no newer tuple in the same slots, so
    * takes still get the oldest match.
    */
   logWrites(command: Command, slots: readonly Slot[], settle: Settle): void {
@@ -490,7 +490,7 @@ export class Takes {
   }
 
   /**
-   * E2: finishes the hand-over to a take that `receiver` returned. `outcome` is undefined if the write had no effect.
+   * E2: finishes the hand-over to a take that `reserveForWrite` returned. `outcome` is undefined if the write had no effect.
    */
   settleHandOver(waiter: Waiter, outcome: OperationOutcome | undefined): void {
     if (outcome === undefined) this.#searchAgain(waiter);

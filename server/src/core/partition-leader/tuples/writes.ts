@@ -37,7 +37,7 @@ export class Writes {
     const handOvers: HandOver[] = [];
     const left: NewTuple[] = [];
     for (const [at, tuple] of tuples.entries()) {
-      const waiter = this.#takes.receiver(space, tuple, tuples.length === 1);
+      const waiter = this.#takes.reserveForWrite(space, tuple, tuples.length === 1);
       if (waiter === undefined) {
         left.push(tuple);
         this.#takes.countWrite(tuple.slot, 1);

@@ -37,7 +37,7 @@ import type {
 } from '../../../schema/gen/log.ts';
 import type { Rejection, Result } from '../../../schema/gen/results.ts';
 import { levels } from '../../../schema/levels.ts';
-import { earlierOf } from '../apply.ts';
+import { storedOutcome } from '../apply.ts';
 import type { SpaceEvent } from '../events/event-codec.ts';
 import { plainDefinition } from '../grid/definition.ts';
 import type { Outcome } from '../outcome.ts';
@@ -263,7 +263,7 @@ export function taken(outcome: Outcome): string[] | Rejection | Outcome['kind'] 
 
 /** The stored result of an operation. Undefined if there is none. */
 export function resultIn(state: PartitionState, operation: Operation): Result | undefined {
-  const earlier = earlierOf(state, operation);
+  const earlier = storedOutcome(state, operation);
   return earlier?.kind === 'result' ? earlier.result : undefined;
 }
 

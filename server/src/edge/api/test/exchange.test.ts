@@ -80,7 +80,7 @@ test('replies that wait for a slow reader keep no other replies in memory', (t) 
   const answers: (() => void)[] = [];
   const copies = { count: 0 };
   const router = {
-    pressed: undefined,
+    overloaded: undefined,
     call: (_request: unknown, listener: AnswerListener, callId: number) => {
       answers.push(() => listener(sharedTuple(copies), callId, 0));
       return callId;
@@ -139,7 +139,7 @@ test('a tuple that was given back while its reply waited for a slow reader is no
 /** A stream with a router that answers when the test says so. */
 function openStream(
   t: ExecutionContext,
-  pressed?: PartitionId,
+  overloaded?: PartitionId,
 ): {
   readonly stream: HeldStream;
   readonly exchange: Exchange;
@@ -157,7 +157,7 @@ function openStream(
   const waiting: number[] = [];
   const failure = { reason: 'NO_LEADER', message: 'nobody leads' } as const;
   const router = {
-    pressed,
+    overloaded,
     ready: () => false,
     call: (_request: unknown, listener: AnswerListener, callId: number) => {
       answers.push(() => listener(failure, callId, 0));
@@ -270,7 +270,7 @@ test('a call of a newer client is rejected alone, and the others of its message 
   const stream = new HeldStream();
   const asked: number[] = [];
   const router = {
-    pressed: undefined,
+    overloaded: undefined,
     call: (_request: unknown, _listener: unknown, callId: number) => asked.push(callId),
     cancel: () => undefined,
   };

@@ -69,7 +69,7 @@ function makeBench() {
   const open = (): FakeStream => {
     const stream = new FakeStream();
     new Exchange(stream, {
-      router: { pressed: undefined, abandonAll: () => undefined } as unknown as Router,
+      router: { overloaded: undefined, abandonAll: () => undefined } as unknown as Router,
       streams: new Set(),
       topology,
       clock,

@@ -18,6 +18,7 @@ function open(number: number): Parameters<OpenCalls['add']>[0] {
     accountBytes: 0,
     use: 'waits',
     waitEndMs: noWait,
+    isCancelled: false,
     ending: undefined,
     previous: undefined,
     next: undefined,

@@ -606,6 +606,15 @@ test('a cancelled read is answered at once, and its waiters are removed [3.22]',
   t.is(bench.router.openCalls, 0);
 });
 
+test('a take stays cancelled if its partition splits before it answers [3.22]', (t) => {
+  const bench = new RouterBench();
+  const { number, answers } = bench.call(takeOf(operation(), template('job', any)));
+  const sent = bench.one('take');
+  bench.router.cancel(number);
+  bench.reply(sent, sent.to, { kind: 'moved', layout: 1 });
+  t.deepEqual(answers, [{ kind: 'cancelled' }]);
+});
+
 test('a count ends its search when its client leaves or aborts it, and when it times out', (t) => {
   const bench = new RouterBench();
   const ends = [

@@ -23,13 +23,14 @@ interface GrowingPart extends RequestedPart {
 
 /**
  * The partition of the first change with the highest rank becomes the home (protocol T3). The home usually commits
- * without an intent, so the changes that are most likely to hit contended records rank highest.
+ * without an intent, so the changes that are most likely to hit contended records rank highest. Only the home
+ * can offset its growth against what other parts remove, so writes rank above deletes.
  */
 const homeRanks: Record<Action['kind'], number> = {
-  increment: 3,
-  put: 2,
+  increment: 4,
+  put: 3,
+  write: 3,
   delete: 2,
-  write: 2,
   take: 1,
   claim: 1,
 };

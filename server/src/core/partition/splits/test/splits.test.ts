@@ -3,7 +3,7 @@
 import test from 'ava';
 import { idIn, type LogIndex, type TupleId } from '../../../../base/ids.ts';
 import { toByteString } from '../../../../schema/fields.ts';
-import { earlierOf } from '../../apply.ts';
+import { storedOutcome } from '../../apply.ts';
 import { readNext } from '../../notify-listing.ts';
 import { attemptOf, writing } from '../../test/testing-changes.ts';
 import {
@@ -63,7 +63,7 @@ test('neither partition repeats a take whose tuples a split has divided [6.17]',
   parent.know(away);
   parent.hand(op(away, 1), parent.write('stays'), parent.write('moves', { slot }));
   for (const { state } of [split(parent), parent])
-    t.deepEqual(earlierOf(state, op(away, 1)), { kind: 'stop', why: 'divided' });
+    t.deepEqual(storedOutcome(state, op(away, 1)), { kind: 'stop', why: 'divided' });
 });
 
 test('a child rejects the operations and sessions that have ended in its parent [6.17]', (t) => {

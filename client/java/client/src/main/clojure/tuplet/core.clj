@@ -440,7 +440,7 @@
               ^"[Ldev.tuplet.Event$Kind;" (constants Event$Kind kinds)))))
 
 (defn view
-  "Returns a live local copy of the ready and claimed matches. `get` finds a tuple by (key-of tuple),
+  "Returns a live local copy of all matches. `get` finds a tuple by (key-of tuple),
   and `deref` returns a map of all."
   ^AutoCloseable [^Space space template key-of]
   (let [key-in #(key-of (<-tuple %))

@@ -18,8 +18,8 @@ import java.util.function.BiConsumer;
 import java.util.function.Function;
 
 /**
- * A local copy of the ready and claimed tuples that match a template. Reading it needs no network
- * call. A change arrives a few milliseconds after it was made.
+ * A local copy of all tuples that {@link Space#read} can find with a template. Reading it needs no
+ * network call. A change arrives a few milliseconds after it was made.
  *
  * <p>If the view cannot continue, for example because its space was dropped, its methods throw
  * {@link TupletException}. A tuple that does not fit its record is logged and left out.
@@ -114,13 +114,7 @@ public final class View<K, T extends Record> implements AutoCloseable {
       var stored = event.getStored();
       long id = stored.getTupleId();
       stale.remove(id);
-      boolean isThere =
-          !REMOVALS.contains(kind)
-              && template.matches(stored.getTuple())
-              && switch (stored.getState()) {
-                case TUPLE_STATE_UNSPECIFIED, TUPLE_STATE_READY, TUPLE_STATE_CLAIMED -> true;
-                default -> false;
-              };
+      boolean isThere = !REMOVALS.contains(kind) && template.matches(stored.getTuple());
       var old = leaving.contains(id) ? null : byId.get(id);
       if (!isThere || old == null || !old.content.equals(stored.getTuple()))
         change(id, isThere ? entryOf(stored.getTuple()) : null, old);

@@ -2,6 +2,7 @@ package dev.tuplet;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -71,6 +72,14 @@ class NotifyTest extends ServerTestBase {
   }
 
   record Price(String item, long cents) {}
+
+  @Test
+  void aViewHasDelayedTuplesAsAReadDoes() {
+    space.write(Write.of(new Price("a", 1)).delay(Duration.ofHours(1)));
+    try (var view = space.view(Template.of(Price.class), Price::item)) {
+      assertEquals(List.of(new Price("a", 1)), view.values());
+    }
+  }
 
   @Test
   void aViewFollowsChangesAlsoIfItHasMissedEvents() throws Exception {
