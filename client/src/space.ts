@@ -302,7 +302,7 @@ export class Space {
    *
    * With `min`, it waits until that many tuples match, or returns an empty list when `waitMs` expires.
    *
-   * Rejects with REQUEST_TOO_LARGE if the result would exceed 1,000 tuples or 3.5 MiB: use `readPage` or
+   * Rejects with REQUEST_TOO_LARGE if the result would exceed 1,000 tuples or 3.25 MiB: use `readPage` or
    * `readEach` instead. Never returns a partial result: it rejects if a partition is unavailable.
    */
   readMany<const From extends Template>(
@@ -316,7 +316,7 @@ export class Space {
 
   /**
    * Removes and returns up to `limit` matches, 1,000 by default. It can return fewer although more match: if they
-   * exceed 3.5 MiB, or with `waitMs`. To take every match, repeat the call until the list is empty.
+   * exceed 3.25 MiB, or with `waitMs`. To take every match, repeat the call until the list is empty.
    */
   takeMany<const From extends Template>(
     template: From,
@@ -328,7 +328,7 @@ export class Space {
   }
 
   /**
-   * Returns up to `limit` matches, and a cursor for the next ones. A page has fewer if they exceed 3.5 MiB, so
+   * Returns up to `limit` matches, and a cursor for the next ones. A page has fewer if they exceed 3.25 MiB, so
    * continue until the cursor is undefined. The cursor is a string that never expires, so a web page can keep it.
    * With another template, order or states, the call rejects it with CURSOR_INVALID.
    *
@@ -526,7 +526,7 @@ export class Space {
 
   /**
    * Like `get`, but reads up to 1,000 keys atomically. Returns a tuple or undefined for each key, in order.
-   * Rejects with REQUEST_TOO_LARGE if the tuples exceed 3.5 MiB.
+   * Rejects with REQUEST_TOO_LARGE if the tuples exceed 3.25 MiB.
    */
   getMany<const Tag extends TagOrType>(
     tag: Tag,

@@ -198,3 +198,13 @@ async def test_write_many_writes_all_or_nothing(client, create_space):
         await small.write_many([(tag,) for tag in "abcdefghhh"])
     assert raised.value.definite
     assert await small.count() == 0
+
+
+async def test_an_empty_filter_removes_nothing(client, create_space):
+    shop = client.space(create_space(keep_done=86_400))
+    await shop.write_many([("order", 1), ("order", 2)])
+    assert await shop.cancel(("order", int), states=[]) == 0
+    assert await shop.cancel(("order", 1)) == 1
+    with pytest.raises(ValueError, match="outcomes must not be empty"):
+        await shop.jobs.remove_history(("order", int), outcomes=[])
+    assert len(await shop.jobs.history()) == 1

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 import tuplet
 
 
@@ -106,3 +108,14 @@ async def test_a_handler_cannot_catch_its_sleep(space):
         await space.write(("sleep",))
         assert await space.take(("woken", ...)) == ("woken", 0, "a moment")
     assert caught == []
+
+
+async def test_a_lost_claim_without_a_worker_runs_no_step(space):
+    await space.write(("order", 1))
+    claim = await space.claim(("order", int))
+    await space.cancel(("order", int))
+    keys = []
+    with pytest.raises(tuplet.TupletError):
+        await claim.step("charge", keys.append)
+    assert keys == []
+    assert claim.lost

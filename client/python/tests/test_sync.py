@@ -6,6 +6,7 @@ import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from datetime import datetime, timezone
 
 import pytest
@@ -99,3 +100,16 @@ def test_a_child_that_closes_its_files_does_not_abort(server):
 def test_the_error_for_a_wrong_url_does_not_show_its_password():
     with pytest.raises(ValueError, match=r"no user or password, got 'tuplet://\*\*@localhost'"):
         tuplet.sync.connect("tuplet://:secret@localhost")
+
+
+def test_a_dataclass_names_a_tag_without_asyncio(server, create_space):
+    @dataclass
+    class Seat:
+        id: int
+
+    with tuplet.sync.connect(server) as client:
+        space = client.space(create_space())
+        space.define(Seat, key="id", unique=True)
+        space.put(Seat(1))
+        assert space.get(Seat, 1) == Seat(1)
+        assert space.transact(lambda tx: tx.get(Seat, 1)) == Seat(1)

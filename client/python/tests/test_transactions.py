@@ -1,6 +1,7 @@
 """What is special about transactions in Python. The conformance suite tests the rest."""
 
 import asyncio
+import math
 import sys
 import threading
 from contextlib import suppress
@@ -233,3 +234,26 @@ async def test_a_worker_continues_after_another_transaction_has_completed_its_jo
         for n in range(3):
             assert await space.take(("done", n), wait=30)
     assert (errors, await space.count()) == ([], 0)
+
+
+async def test_a_falsy_exception_aborts_the_transaction(space):
+    class NoErrors(Exception):
+        def __len__(self):
+            return 0
+
+    def half(tx):
+        tx.write(("half",))
+        raise NoErrors
+
+    with pytest.raises(NoErrors):
+        await space.transact(half)
+    assert await space.count() == 0
+
+
+async def test_an_infinite_wait_has_no_limit(space):
+    reading = asyncio.gather(
+        space.read(("go",), wait=math.inf),
+        space.transact(lambda tx: tx.read(("go",)), wait=math.inf),
+    )
+    await space.write(("go",))
+    assert await reading == [("go",), ("go",)]

@@ -65,7 +65,8 @@ class Claim:
         ending: in `on_dead`, why the job ends early.
         lost: set if the claim was lost, so its results will be rejected. If its tuple was
             cancelled, `lost.reason` is TUPLE_CANCELLED, and `lost.message` says why.
-            If its job was stopped, the reason is TUPLE_STOPPED.
+            If its job was stopped, the reason is TUPLE_STOPPED. Without a worker, only a step or
+            another call of the claim notices the loss.
     """
 
     def __init__(
@@ -406,6 +407,12 @@ class Claim:
     def _check(self) -> None:
         if self.lost or self._postponed or self._has_ended:
             raise self.lost or self._postponed or TupletError("CLAIM_LOST", "the claim has ended")
+
+    async def _verify(self) -> None:
+        """Raises if the claim is lost. A worker learns that from its stream; others must ask."""
+        if not self._worker:
+            watch = self._space._send("WatchClaim", claim=self._claim_token, wait=0)
+            await self._confirm(error_in(watch))
 
     def _check_alone(self) -> None:
         if self._run and len(self._run.claims) > 1:

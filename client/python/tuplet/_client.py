@@ -332,7 +332,7 @@ class Client:
         definite = True
         for failures in itertools.count():
             self._check_open()
-            if wait is not None and can_wait:
+            if until != math.inf and can_wait:
                 request.wait.FromTimedelta(timedelta(seconds=max(0, until - time.monotonic())))
                 request.wait.SetInParent()
             server, left = self._server, end - time.monotonic()

@@ -73,7 +73,7 @@ class Queries(ABC):
     ) -> list[Fields]:
         """Returns all matching tuples, or the first `limit` of them.
 
-        Fails with REQUEST_TOO_LARGE beyond 1,000 tuples or 3.5 MiB: use `read_page` for those.
+        Fails with REQUEST_TOO_LARGE beyond 1,000 tuples or 3.25 MiB: use `read_page` for those.
         """
         search = search_of(template, states, order_by, descending)
         answer = await self._call("Read", limit=max_of(limit), **search)
@@ -232,7 +232,7 @@ class Grid(Queries):
         order_by: Field | None = None,
         descending: bool = False,
     ) -> Page:
-        """Returns up to `limit` matches, as many as fit into 3.5 MiB, and a cursor.
+        """Returns up to `limit` matches, as many as fit into 3.25 MiB, and a cursor.
 
         Until the cursor is None, pass it with the same query for the next page. It never expires.
         """

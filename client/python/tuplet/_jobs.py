@@ -104,7 +104,7 @@ class Jobs:
         *,
         since: datetime | timedelta | None = None,
         until: datetime | timedelta | None = None,
-        outcomes: Iterable[str] = (),
+        outcomes: Iterable[str] | None = None,
         containing: Any = ...,
         limit: int | None = None,
     ) -> list[FinishedJob]:
@@ -138,7 +138,7 @@ class Jobs:
         *,
         since: datetime | timedelta | None = None,
         until: datetime | timedelta | None = None,
-        outcomes: Iterable[str] = (),
+        outcomes: Iterable[str] | None = None,
         containing: Any = ...,
     ) -> int:
         """Removes all jobs that `history` would find, and returns their number.
@@ -160,15 +160,18 @@ class Jobs:
         template: Sequence[Any],
         since: datetime | timedelta | None,
         until: datetime | timedelta | None,
-        outcomes: Iterable[str],
+        outcomes: Iterable[str] | None,
         containing: Any,
     ) -> Any:
+        numbers = [number("JobOutcome", outcome) for outcome in outcomes or ()]
+        if outcomes is not None and not numbers:  # To the server, no outcomes mean all.
+            raise ValueError("outcomes must not be empty; leave it out to select all jobs")
         return dict(
             space=self._space.name,
             template=template_of(template),
             since=time_of(since),
             until=time_of(until),
-            outcomes=[number("JobOutcome", outcome) for outcome in outcomes],
+            outcomes=numbers,
             containing=[] if containing is ... else [value_of(containing)],
         )
 
@@ -176,9 +179,13 @@ class Jobs:
         answer = await self._space._call("Cancel", operation=new_id(), tuple_id=tuple_id, **change)
         return int(answer.cancelled)
 
-    async def _change(self, template: Any, **change: Any) -> int:
-        request = {"template": template_of(template), "wait": _CHANGE_SECONDS, **change}
-        return int((await self._space._call("ChangeJobs", **request)).count)
+    async def _change(
+        self, template: Any, states: Iterable[str] | None = None, **change: Any
+    ) -> int:
+        request = {"template": template_of(template), "states": states_of(states or ()), **change}
+        if states is not None and not request["states"]:
+            return 0  # To the server, no states mean all.
+        return int((await self._space._call("ChangeJobs", wait=_CHANGE_SECONDS, **request)).count)
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,6 @@ import itertools
 import math
 import threading
 import time
-from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -112,10 +111,9 @@ class Sessions:
     A take that waits for long keeps its session, and later takes move on to a new one.
     """
 
-    def __init__(self, client: Client, lease: float, on_lost: Callable[[], None] | None = None):
+    def __init__(self, client: Client, lease: float) -> None:
         self._client = client
         self._lease = lease
-        self._on_lost = on_lost
         self._lock = threading.Lock()
         self._current: Session | None = None
         self._all: set[Session] = set()
@@ -212,6 +210,3 @@ class Sessions:
     def _ended(self, session: Session) -> None:
         session.has_ended = True
         self._all.discard(session)
-        if session.claims and self._on_lost:
-            session.claims.clear()
-            self._on_lost()

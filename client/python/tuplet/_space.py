@@ -242,18 +242,20 @@ class Space(Grid):
         return await transact(self, function, wait)
 
     async def cancel(
-        self, template: Sequence[Any] | int, *, reason: str = "", states: Iterable[str] = ()
+        self,
+        template: Sequence[Any] | int,
+        *,
+        reason: str = "",
+        states: Iterable[str] | None = None,
     ) -> int:
         """Removes all matches, by default in any state, and returns their number.
 
         Their handlers are interrupted. After an error, some may be removed: call it again.
         Instead of a template, you can pass the id of one tuple, without `states`.
         """
-        if isinstance(template, int) and not states:
+        if isinstance(template, int) and states is None:
             return await self.jobs._change_one(template, force={"reason": reason})
-        return await self.jobs._change(
-            template, states=states_of(states), cancel={"reason": reason}
-        )
+        return await self.jobs._change(template, states, cancel={"reason": reason})
 
     async def notify(
         self,

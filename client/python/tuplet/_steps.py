@@ -90,6 +90,7 @@ async def run_step(claims: Sequence[Claim], name: str, run: Any) -> list[Any]:
     """Returns the result of a step for each job. Calls `run(tuples, keys)` for those without one."""
     for claim in claims:
         claim._check()
+        await claim._verify()
     due = [claim for claim in claims if claim._begin_step(name)]
     for claim in claims:
         await check_stored(claim, name, None)

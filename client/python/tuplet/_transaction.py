@@ -268,11 +268,11 @@ async def transact(
             if why and why.reason == "TUPLE_MISSING":
                 if leave:
                     await leave(tx._checks)
-                left = None if wait is None else max(0, until - time.monotonic())
+                left = None if until == math.inf else max(0, until - time.monotonic())
                 await space._commit(reads, await_conflict=True, wait=left)
             if why:
                 raise why
-            if failure:
+            if failure is not None:
                 await space._commit(reads)  # Inconsistent reads can have caused the exception.
             elif commit:
                 sent = time.monotonic()
@@ -293,7 +293,7 @@ async def transact(
                 text = f"the transaction has timed out after {conflicts} conflicts: {error.message}"
                 fix = "Read less, make the function faster, or use tx.increment for a busy record."
                 raise TupletError("CONFLICT", text, fix) from None
-    if failure:
+    if failure is not None:
         raise failure
     return result
 

@@ -129,7 +129,7 @@ class Worker:
         error = outcome if isinstance(outcome, BaseException) else None
         reason = error.reason if isinstance(error, TupletError) else ""
         if claim._has_ended:
-            if error and not isinstance(error, Suspended) and not claim.lost:
+            if error is not None and not isinstance(error, Suspended) and not claim.lost:
                 self._report(error, claim)
             elif isinstance(outcome, list) and outcome and all(map(is_tuple, outcome)):
                 text = "the handler has ended the claim, so its results are ignored"

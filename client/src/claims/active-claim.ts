@@ -452,6 +452,8 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
 
 /** The public methods. Errors contain their names. */
 const methods: ActiveClaim = ActiveClaim.prototype;
+// A worker must tell its errors from those of `Space.transact`.
+Object.defineProperty(methods.transact, 'name', { value: 'claim.transact' });
 
 /** Rejects without changing the claim's state, because the error can come from the program's own function. */
 function failedIn(method: Method, error: unknown): Promise<never> {

@@ -10,7 +10,6 @@ import type { CallOptions } from '../calls/options.ts';
 import { isTupleList } from '../calls/request-fields.ts';
 import { timeLeft, withinTimeout } from '../calls/time-left.ts';
 import { ActiveClaim } from '../claims/active-claim.ts';
-import type { Claim } from '../claims/claim.ts';
 import type { ClaimCalls } from '../claims/claim-calls.ts';
 import { type ClaimLink, type ClaimWorker, leavesClaim } from '../claims/claim-link.ts';
 import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
@@ -39,10 +38,10 @@ const endKinds: ReadonlySet<string | undefined> = new Set([
 const storing: ReadonlySet<string | undefined> = new Set([
   'complete',
   'step',
-  'transact',
+  'claim.transact',
   'sleep',
   'waitFor',
-] satisfies (keyof Claim)[]);
+]);
 
 const ignoredMessage =
   'the handler has ended the claim, so its results are ignored; write them with tx.write in claim.complete';

@@ -30,6 +30,14 @@ function writtenAtMs(tuple: readonly unknown[]): number {
   return Number(metaOf(tuple)?.writtenAt?.toMilliseconds());
 }
 
+test('an invalid transaction of the space is an ordinary error of a handler [5.8]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['job']);
+  space.worker(job, () => space.transact((tx) => tx.write([] as never)), { onFailure });
+  const failed = await space.read(job, { states: ['delayed', 'dead'] });
+  t.like(metaOf(failed), { state: 'delayed', failures: 1 });
+});
+
 test('a Failure says when its job is retried, or that it is dead [5.8, 5.10]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.write(['job']);

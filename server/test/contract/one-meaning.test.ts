@@ -1,7 +1,10 @@
 /** A program means the same in one partition and in several: each test runs on both (semantics 6.17). */
 
+import { EventEmitter, once } from 'node:events';
 import { t as m, metaOf, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
+import { methods } from '../gateway/client.ts';
+import { any, template } from '../router/bench.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
@@ -492,4 +495,54 @@ both('a later definition limits the rate, and another lifts it [7.9]', async (t,
     node,
     space.transact(async (tx) => (await tx.count(items)) === 0 || tx.retry()),
   );
+});
+
+both('a stopped job does not block its ordered key for a list [5.27]', async (t, bed) => {
+  const { space } = bed;
+  await space.define('job', { key: 1, ordered: true });
+  await bed.spread('job');
+  await space.jobs.stop(await space.write(['job', 'a', 1]), 'no longer needed');
+  await space.write(['job', 'a', 2]);
+  t.deepEqual(await advanceUntil(bed.node, space.takeMany(['job', m.rest])), [['job', 'a', 2]]);
+});
+
+both('an answer holds 3.25 MiB of tuples, however many they are [1.20]', async (t, bed) => {
+  const { space } = bed;
+  await bed.spread();
+  await space.writeMany(numbers(1_000).map((key) => ['item', key, 'x'.repeat(3_330)]));
+  t.is((await space.readMany(['item', m.rest])).length, 1_000);
+  await space.cancel(['item', m.rest]);
+  await space.writeMany(numbers(4).map((key) => ['item', key, 'x'.repeat(860 * 1_024)]));
+  const error = await t.throwsAsync(space.takeMany(['item', m.rest], { min: 4 }));
+  t.like(error, { reason: 'REQUEST_TOO_LARGE' });
+});
+
+both('a commit with a stale read conflicts, although a tuple is busy [15.3]', async (t, bed) => {
+  const { space, node } = bed;
+  await bed.spread();
+  await fill(space, 9);
+  await space.claim(['item', 0, m.int]);
+  for (const flag of numbers(9).slice(1)) {
+    const steps = new EventEmitter();
+    const transaction = space.transact(async (tx) => {
+      if ((await tx.get('item', flag)) === undefined) return;
+      steps.emit('read');
+      await once(steps, 'changed');
+      tx.put(['item', 0, flag]);
+    });
+    await once(steps, 'read');
+    await space.delete('item', flag);
+    steps.emit('changed');
+    await t.notThrowsAsync(advanceUntil(node, transaction));
+  }
+});
+
+both('a list that waits through a split ends on time, with nothing [3.19]', async (t, bed) => {
+  const wait = { seconds: 60, nanos: 0 };
+  const request = { space: 'jobs', template: template('item', any, any), limit: 10, wait };
+  const reading = bed.bare.call(methods.read, request);
+  await bed.bare.call(methods.count, { space: 'jobs' });
+  await bed.node.advance(30_000);
+  await bed.spread();
+  t.deepEqual((await advanceUntil(bed.node, reading)).found, []);
 });

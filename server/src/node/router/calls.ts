@@ -296,6 +296,7 @@ function take(making: Making, request: TakeRequest): Call | Failure {
       },
     },
     waits: waitMs > 0,
+    waitedMs: request.waitedMs,
     hold,
   });
 }

@@ -56,13 +56,13 @@ export function invalid(
  * answer.
  */
 export function answerTooLarge(keyCount: number): Failure {
-  const message = `the tuples of ${keyCount} keys exceed the 3.5 MiB of an answer; get fewer keys in one call`;
+  const message = `the tuples of ${keyCount} keys exceed the 3.25 MiB of an answer; get fewer keys in one call`;
   return invalid('REQUEST_TOO_LARGE', 'keys', message, limits.messageBytesMax);
 }
 
 /** A read has more matches than the `fitting` ones that its answer can hold. */
 export function tooManyMatches(fitting: number): Failure {
-  const message = `too many matches: only ${fitting} fit into one answer (limit ${manyMax} tuples or 3.5 MiB); read them page by page, or set a limit of at most ${fitting}`;
+  const message = `too many matches: only ${fitting} fit into one answer (limit ${manyMax} tuples or 3.25 MiB); read them page by page, or set a limit of at most ${fitting}`;
   return invalid('REQUEST_TOO_LARGE', 'limit', message, fitting);
 }
 

@@ -108,6 +108,8 @@ export interface RequestedTransaction {
   readonly procedure?: CallId;
   /** For the router's own reads after a conflict: how long the last attempt took, in ms. */
   readonly lastAttemptMs?: number | undefined;
+  /** See Reading. */
+  readonly handsOver?: true;
 }
 
 export interface CommitRequest {
@@ -199,6 +201,8 @@ export interface TakeRequest {
   readonly min: number;
   /** 0 to return at once, Infinity to wait without a limit. */
   readonly waitMs: number;
+  /** How long it waited before it was routed again. It keeps its place in line (semantics 3.26). */
+  readonly waitedMs?: number;
   /** Set to claim the tuples instead of removing them. */
   readonly claim?: ClaimRequest | undefined;
   /** Set to ask only this one of the partitions that can have a match. */

@@ -405,7 +405,7 @@ export class Router {
     const { spaces } = this.#maker;
     const { request: kept, call: old } = open;
     const template = old.query?.template;
-    const request = { ...kept };
+    const request = { ...begunAt(kept, open.beganMs, this.#nowMs) };
     if (template !== undefined && 'template' in request)
       request.template = template.bytes.subarray(template.start, template.end);
     old.abandon?.();
@@ -859,7 +859,9 @@ function rejection(request: Request, failure: Failure): Answer {
  */
 function begunAt(request: Request, beganMs: number, nowMs: number): Request {
   if (!('waitMs' in request) || request.waitMs === 0) return request;
-  return { ...request, waitMs: Math.max(1, request.waitMs - (nowMs - beganMs)) };
+  const waitMs = Math.max(1, request.waitMs - (nowMs - beganMs));
+  if (request.kind !== 'take') return { ...request, waitMs };
+  return { ...request, waitMs, waitedMs: (request.waitedMs ?? 0) + nowMs - beganMs };
 }
 
 /**

@@ -29,7 +29,7 @@ export const tooManyDeliveries: BusyRejection = {
 
 /** Semantics 3.6: a take gets at least `min` tuples, or none. */
 export function minTooLarge(min: number, fitting: number): BusyRejection {
-  const message = `min is ${min}, but only ${fitting} matches fit into the 3.5 MiB of an answer; lower min, or take them in a transaction`;
+  const message = `min is ${min}, but only ${fitting} matches fit into the 3.25 MiB of an answer; lower min, or take them in a transaction`;
   return { kind: 'rejected', reason: 'REQUEST_TOO_LARGE', message };
 }
 
@@ -43,7 +43,7 @@ export const lockedTooLong: BusyRejection = {
 export const answerTooLarge: BusyRejection = {
   kind: 'rejected',
   reason: 'REQUEST_TOO_LARGE',
-  message: 'the tuples exceed the 3.5 MiB of an answer; get fewer keys in one call',
+  message: 'the tuples exceed the 3.25 MiB of an answer; get fewer keys in one call',
 };
 
 /**

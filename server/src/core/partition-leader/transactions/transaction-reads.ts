@@ -376,8 +376,10 @@ export class TransactionReads {
     // G4: the transaction may need all its tuples. But several partitions would compete for the same share.
     const wanted = call.transaction.isOnlyPartition ? max : 1;
     const finder = new Finder(this.#context, olderThan(call.transaction.age), wanted);
+    // Semantics 5.27: a commit cannot take an ending job, but a hand-over makes it dead, and so frees its key.
+    const { handsOver } = call.transaction;
     const isUnchanged = (row: Row): boolean =>
-      plan.draftOf(row) === undefined && canBeTaken(state, row);
+      plan.draftOf(row) === undefined && (handsOver || canBeTaken(state, row));
     const atOnce = order === undefined ? findChoice(finder, query, isUnchanged) : undefined;
     if (atOnce !== undefined) {
       this.#choose(call, query, plan, atOnce);

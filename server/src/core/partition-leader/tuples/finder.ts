@@ -1,9 +1,9 @@
 /** Finds the unlocked tuples that a take can get, and says whether locked ones would match, too. */
 
-import { limits as shared } from '@tuplet/proto';
 import { counterOf, type SessionId, type TupleId } from '../../../base/ids.ts';
+import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
-import { answerBytes } from '../../partition/jobs/described.ts';
+import { rowContentBytes } from '../../partition/jobs/described.ts';
 import { isReserved } from '../../partition/jobs/job-life.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { IsAhead } from '../context/holds.ts';
@@ -182,13 +182,13 @@ export class Finder {
     };
     let bytes = 0;
     for (const row of betterRows ?? []) {
-      bytes += answerBytes(state, row);
+      bytes += rowContentBytes(state, row);
       queues.suppose(row, 'reserved');
     }
     let isFull = false;
     for (let row = walk.next(passes); row !== noRow; row = walk.next(passes)) {
-      bytes += answerBytes(state, row);
-      isFull = bytes > shared.messageBytesMax && tuples.length > 0;
+      bytes += rowContentBytes(state, row);
+      isFull = bytes > answerTupleBytesMax && tuples.length > 0;
       if (isFull || tuples.push(state.tuples.idOf(row)) === max) break;
       queues.suppose(row, 'reserved');
     }

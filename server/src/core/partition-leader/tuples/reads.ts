@@ -8,7 +8,7 @@ import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { describeRejection, rejected } from '../../../schema/rejections.ts';
 import { keyWork } from '../../partition/entry-work.ts';
 import { encodeKey, type UniqueKey } from '../../partition/grid/key-checks.ts';
-import { answerBytes, contentBytes, described } from '../../partition/jobs/described.ts';
+import { contentBytes, described, rowContentBytes } from '../../partition/jobs/described.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
@@ -339,7 +339,7 @@ export class Reads implements RowObserver {
     let bytes = 0;
     for (const row of rows) {
       if (tuples.length === max) break;
-      bytes += answerBytes(state, row);
+      bytes += rowContentBytes(state, row);
       if (bytes > answerTupleBytesMax && tuples.length > 0) return { tuples, isTooLarge: true };
       tuples.push(this.#described(row));
     }

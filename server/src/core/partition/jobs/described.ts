@@ -90,9 +90,14 @@ export function contentBytes({ bytes, job, trace }: StoredTuple): number {
 }
 
 /** Maximum size of a row's tuple in an answer, in bytes. */
-export function answerBytes({ tuples, jobs }: Described, row: Row): number {
+export function answerBytes(state: Described, row: Row): number {
+  return answerEnvelopeBytes + rowContentBytes(state, row);
+}
+
+/** Like `contentBytes`, without reading the tuple. */
+export function rowContentBytes({ tuples, jobs }: Described, row: Row): number {
   const { failures, steps, wait, ending, origin } = jobs.of(row);
   const { reasons } = failures;
   const details = detailBytes({ reasons, steps, wait, stopReason: ending?.reason }, origin.trace);
-  return answerEnvelopeBytes + tuples.rows.size(row) + details;
+  return tuples.rows.size(row) + details;
 }

@@ -22,6 +22,8 @@ export interface Taking {
   readonly query: Query;
   /** Whether the take waits for a match. */
   readonly waits: boolean;
+  /** See TakeRequest. */
+  readonly waitedMs?: number | undefined;
   /** See Take. */
   readonly hold?: ReadId | undefined;
 }
@@ -155,8 +157,8 @@ export class DirectTake implements Call {
 }
 
 /** When the wait of a new take begins, in whole ms, which V8 stores in less memory. Undefined if it does not wait. */
-export function waitBegin(ports: CallPorts, { waits }: Taking): number | undefined {
-  return waits ? Math.floor(ports.nowMs()) : undefined;
+export function waitBegin(ports: CallPorts, { waits, waitedMs = 0 }: Taking): number | undefined {
+  return waits ? Math.floor(ports.nowMs() - waitedMs) : undefined;
 }
 
 /** Notes in the query how long the take has already waited. This decides its place in the queue. */

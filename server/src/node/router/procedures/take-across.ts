@@ -20,7 +20,7 @@ export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
     const ended = isFirst ? undefined : yield* untilEnough(own, wanted);
     if (ended !== undefined) return ended;
     const isLast = own.waitMs === 0;
-    const transaction = own.attempt();
+    const transaction = { ...own.attempt(), handsOver: true } as const;
     const chosen = yield* perform({ kind: 'read', ...search, states: untakenStates, transaction });
     if (chosen.kind !== 'found') {
       if (!isConflict(chosen)) return chosen;

@@ -615,6 +615,18 @@ test('a take stays cancelled if its partition splits before it answers [3.22]', 
   t.deepEqual(answers, [{ kind: 'cancelled' }]);
 });
 
+test('a take keeps its place in line if its partition splits [3.26]', (t) => {
+  const bench = new RouterBench();
+  bench.call(takeOf(operation(), template('job', any)));
+  const sent = bench.one('take');
+  bench.clock.advance(600);
+  bench.reply(sent, sent.to, { kind: 'moved', layout: 0 });
+  t.like(
+    bench.sent().find(({ message }) => message.kind === 'take'),
+    { message: { query: { waitedMs: 600 } } },
+  );
+});
+
 test('a count ends its search when its client leaves or aborts it, and when it times out', (t) => {
   const bench = new RouterBench();
   const ends = [

@@ -102,7 +102,8 @@ function conclude(
   const { reads } = request.transaction;
   const isDecided = last !== undefined && !isFailure(last.outcome);
   const isVeto = isDecided && isFailure(answer);
-  if (isVeto && answer.reason !== 'CONFLICT') {
+  const isBusy = isFailure(answer) && answer.reason === 'TUPLE_BUSY' && reads.length > 0;
+  if (isBusy || (isVeto && answer.reason !== 'CONFLICT')) {
     confirmVeto(committing, request.transaction, answer);
     return;
   }

@@ -48,7 +48,7 @@ export class TransactionRead {
     transaction: RequestedTransaction,
     scope: Scope,
   ): TransactionRead | Failure {
-    const { age = ports.ageOfNow(), conflicts, procedure, lastAttemptMs } = transaction;
+    const { age = ports.ageOfNow(), conflicts, procedure, lastAttemptMs, handsOver } = transaction;
     const parts = partsOf(space, transaction);
     if (isFailure(parts)) return parts;
     return new TransactionRead(
@@ -60,6 +60,7 @@ export class TransactionRead {
         takes: scope.takes ?? false,
         procedure,
         lastAttemptMs,
+        handsOver,
         isOnlyPartition: scope.isOnlyPartition,
       },
       scope,

@@ -181,7 +181,7 @@
      (<-tuple (.orElse (.readIfExists space template) nil)))))
 
 (defn read-many
-  "Returns a vector of all matches, and fails beyond 1,000 or 3.5 MiB: see `read-page`.
+  "Returns a vector of all matches, and fails beyond 1,000 or 3.25 MiB: see `read-page`.
   Options: :limit, :states, such as [:dead], :order-by and :descending."
   ([space template] (read-many space template nil))
   ([^Reads space template options]

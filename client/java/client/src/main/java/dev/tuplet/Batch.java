@@ -161,6 +161,8 @@ public final class Batch<T extends Record> {
       // The pause is random, so that two jobs do not wait for each other again.
       var pause = Duration.ofMillis(ThreadLocalRandom.current().nextLong(1, 1_000));
       item.getReleaseBuilder().setRetryIn(Values.duration(pause));
+    } else if (claim.lacksRoom && error instanceof TupletException full && full.isFull()) {
+      item.getReleaseBuilder().setRetryIn(Values.duration(Duration.ofSeconds(5)));
     } else if (error != null) {
       claim.worker.failed(error, claim);
       item.setFail(Failure.encode(error));

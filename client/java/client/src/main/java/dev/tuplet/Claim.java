@@ -95,6 +95,9 @@ public final class Claim<T extends Record> implements AutoCloseable {
   /** Whether other claims had a tuple that a completion or a transactional step needed. */
   volatile boolean isContended;
 
+  /** Whether a transactional step gave up waiting for room, because its worker is closing. */
+  volatile boolean lacksRoom;
+
   Claim(
       Space space, Template<T> template, StoredTuple stored, ClaimOptions options, Worker worker) {
     this.options = options;
@@ -304,6 +307,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
   /** Like {@link #complete(Consumer)}, and returns the function's result. */
   public <V> V completeAndGet(Function<Transaction, V> body) {
     if (steps.postponed != null) throw steps.postponed;
+    // Semantics 5.26: a stopped claim lasts until it is released.
+    if (worker == null && loss.isDone()) abandon();
     check();
     Consumer<dev.tuplet.v1.Transaction> commit =
         all -> Sender.join(end(Sender.checked(Report.newBuilder().setCommit(all))));
@@ -417,7 +422,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
       } catch (TupletException error) {
         if (worker == null) throw error;
         // A worker waits for room. Otherwise its handler would run again.
-        if (!error.isFull() || !worker.isRunning()) throw Failure.ifUnstorable(error);
+        lacksRoom = error.isFull() && !worker.isRunning();
+        if (!error.isFull() || lacksRoom) throw Failure.ifUnstorable(error);
         extend(Values.duration(options.getTimeout()).plusMillis(RETRY_MS));
         LockSupport.parkNanos(RETRY_MS * 1_000_000);
         check();

@@ -73,7 +73,7 @@ public abstract sealed class Grid extends Reads permits Space {
   }
 
   /**
-   * Returns up to {@code limit} matches, as many as fit into 3.5 MiB, and a cursor, which never
+   * Returns up to {@code limit} matches, as many as fit into 3.25 MiB, and a cursor, which never
    * expires. Pass null for the first page, and then the last cursor with the same query.
    */
   public <T extends Record> Page<T> readPage(

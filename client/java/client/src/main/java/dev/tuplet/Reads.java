@@ -51,7 +51,7 @@ public abstract sealed class Reads permits Grid, Transaction {
   }
 
   /**
-   * Returns all matches. Fails with {@code REQUEST_TOO_LARGE} beyond 1,000 tuples or 3.5 MiB: use
+   * Returns all matches. Fails with {@code REQUEST_TOO_LARGE} beyond 1,000 tuples or 3.25 MiB: use
    * {@link Space#readPage} for those.
    */
   public <T extends Record> List<T> readMany(Template<T> template, State... states) {

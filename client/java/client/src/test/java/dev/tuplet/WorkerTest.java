@@ -4,6 +4,8 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import dev.tuplet.v1.SpaceQuotas;
+import dev.tuplet.v1.SpaceSettings;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.Arrays;
@@ -44,6 +46,39 @@ class WorkerTest extends ServerTestBase {
       space.cancel(Template.of("rejected"));
       until(() -> claim.lost().isPresent());
     }
+  }
+
+  @Test
+  void completingAStoppedClaimEndsIt() throws Exception {
+    var template = Template.of("stopped claim");
+    space.write(Tuple.of("stopped claim"));
+    var claim = space.claim(template);
+    space.jobs().stop(template, "no longer needed");
+    claim.loss.get();
+    fails("TUPLE_STOPPED", () -> claim.complete(List.of()));
+    until(() -> space.count(template, State.CLAIMED) == 0);
+  }
+
+  @Test
+  void aStepWithoutRoomIsNoFailureIfItsWorkerCloses() throws Exception {
+    var quotas = SpaceQuotas.newBuilder().setTuplesMax(1);
+    var settings = SpaceSettings.newBuilder().setQuotas(quotas).setErrorsMax(1);
+    var full = client.admin().createSpace("full", settings.build());
+    var jobs = Template.of("job");
+    full.write(Tuple.of("job"));
+    var waits = new CountDownLatch(1);
+    var worker =
+        full.worker(
+            jobs,
+            claim -> {
+              claim.transact("fits", tx -> tx.write(Tuple.of("first")));
+              waits.countDown();
+              claim.transact("does not fit", tx -> tx.write(Tuple.of("second")));
+              return null;
+            });
+    waits.await();
+    worker.close();
+    assertEquals(1, full.count(jobs, State.DELAYED));
   }
 
   @Test
