@@ -4,6 +4,7 @@
  */
 
 import { resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { type Logger, pino } from 'pino';
 import { addressOf, advertisedAddress, defaultListen, isLoopback } from '../base/address.ts';
 import { type Cancel, type Clock, type Disk, DiskError, type Random } from '../base/environment.ts';
@@ -440,6 +441,7 @@ function arrangerOf({ spreadsKeys = false }: NodeOptions, parts: NodeParts): Tag
     peerTransport: membership.peerTransport,
     isChanging: () => host.map.cluster.pendingChange !== undefined,
     spreadsKeys,
+    pause: (ms) => sleep(ms),
     onMerge: (message) => logger.info(message),
   });
 }

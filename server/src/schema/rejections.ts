@@ -88,7 +88,7 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
     (what) =>
       what
         ? `${what} has changed since the transaction read it`
-        : 'the reads of the transaction are no longer valid',
+        : 'the reads of the transaction are no longer valid, because of a change, a timeout, a failover or a split',
   ],
   'step-stored': [
     'STEP_CHANGED',

@@ -177,6 +177,16 @@ for (const change of [{ key: 2 }, { key: 1, unique: true }, { key: 1, split: fal
     t.is(await space.count(['job', m.rest]), 50);
   });
 
+test('a merge for a definition waits for the receipts of new claims [6.19]', async (t) => {
+  const { space, split, partitionCount } = await start(t);
+  await space.define('job', { key: 1 });
+  await split('job');
+  await space.writeMany(numbers(20).map((key) => ['job', key]));
+  await Promise.all(numbers(20).map((key) => space.claim(['job', key])));
+  await space.define('job', { key: 1, split: false, version: 2 });
+  t.is(await partitionCount(), 1);
+});
+
 test('a tag that has split can become plain, and loses no job [6.19]', async (t) => {
   const { space, split, partitionCount, mergeAll } = await start(t);
   await space.define('job', { key: 1, ordered: true });

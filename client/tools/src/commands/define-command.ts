@@ -83,7 +83,7 @@ export function addDefine(program: Command): void {
     .option('--weight <key=n>', 'with --fair: the share of a key; may be repeated', addWeight)
     .option('--priority <field>', 'jobs with a higher number in this field run first', parseField)
     .option('--split', 'let a busy or large tag split across partitions by key')
-    .option('--no-split', 'keep the tag in one partition')
+    .option('--no-split', 'keep the tag in one partition; merges it if it has split')
     .option('--concurrency <count>', 'how many jobs can run at the same time', parseCount(0))
     .option('--concurrency-per-key <count>', 'the same for each key', parseCount(0))
     .option('--rate <rate>', 'how many jobs can start within any period, such as 5/s', rate)

@@ -14,7 +14,9 @@ const spreadPartitions = 3;
 /** It stops at this many splits, because each partition slows down the calls without a tag. */
 const spreadSplitsMax = 48;
 /** Each attempt that fails delays the calls of a partition. */
-const failuresMax = 4;
+const failuresMax = 8;
+/** Pause after a failed attempt, in ms. It is longer than SDKs delay a receipt, which blocks a merge. */
+const retryMs = 300;
 
 interface TagArrangerOptions {
   readonly partitions: Pick<Partitions, 'map' | 'onMapChange' | 'checkMap'>;
@@ -22,6 +24,8 @@ interface TagArrangerOptions {
   /** Whether a split or a merge is running. */
   readonly isChanging: () => boolean;
   readonly spreadsKeys: boolean;
+  /** Waits in real time, because the clock of a test node can stand still. */
+  readonly pause: (ms: number) => Promise<void>;
   /** Receives a log line for each merge that it asks for. */
   readonly onMerge: (message: string) => void;
 }
@@ -38,7 +42,7 @@ export class TagArranger implements Arranger {
   async arrange(
     ...[{ record }, tag, wanted, signal]: Parameters<Arranger['arrange']>
   ): Promise<boolean> {
-    const { partitions, peerTransport, onMerge } = this.#options;
+    const { partitions, peerTransport, pause, onMerge } = this.#options;
     for (let failures = 0; failures < failuresMax; ) {
       await this.#settled(signal);
       const space = new RoutedSpace(record, partitions.map);
@@ -54,7 +58,9 @@ export class TagArranger implements Arranger {
         );
       await new Promise((resolve) => peerTransport.change(command, resolve));
       await this.#settled(signal);
-      if (partitions.map.lineage.layout === space.lineage.layout) failures += 1;
+      if (partitions.map.lineage.layout !== space.lineage.layout) continue;
+      failures += 1;
+      await pause(retryMs);
     }
     return false;
   }

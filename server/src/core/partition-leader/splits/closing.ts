@@ -18,7 +18,7 @@ const restBytesMax = 1_024 * 1_024;
 export function encodedContents(context: LeaderContext): Uint8Array | string {
   const { state, ports } = context;
   if (!isSmall(state)) return 'it has grown';
-  if (awaitsReceipts(state)) return 'a client has not confirmed its last tuples';
+  if (awaitsReceipts(state)) return 'a client has not yet acknowledged a take';
   const isUnknown = ({ space }: Defined): boolean =>
     ports.map.spaceById(space) === undefined && !ports.map.wasDropped(space);
   if (state.definitions.all().some(isUnknown)) return 'its leader has an outdated cluster map';
