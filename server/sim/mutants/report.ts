@@ -17,10 +17,7 @@ function cell(text: string): string {
 }
 
 function rowOf({ mutant, outcome, seed, checker }: Verdict): string {
-  const killer =
-    outcome === 'killed'
-      ? `${checker} | ${mutant.test === undefined ? seed : '–'}`
-      : `${outcome} | `;
+  const killer = outcome === 'killed' ? `${checker} | ${seed || '–'}` : `${outcome} | `;
   return `${rowStart(mutant)} ${killer} |\n`;
 }
 
@@ -52,8 +49,9 @@ export function tableOf(verdicts: readonly Verdict[]): string {
 
 This page shows that the simulator finds bugs. Each row is a deliberate mistake in a copy of the build, most of
 them known from other systems or papers. *Killed by* names the checker that reported it, and *seed* is a seed of
-the simulator that shows it. The correct build passes at the same seed. Seeds shift when the code changes. Mistakes that seeds
-hardly ever reach are killed by a test instead. A *profile* is the kind of faults and calls that the
+the simulator that shows it. The correct build passes at the same seed. Seeds shift when the code changes. A row
+without a seed was killed by a test: either seeds hardly ever reach that mistake, or the search was cut short with
+\`--seconds\` and \`--tests\`. A *profile* is the kind of faults and calls that the
 seeds concentrate on. See [how consistency is tested](consistency.md#mutants). To write this page, run
 
 \`\`\`sh

@@ -5,7 +5,7 @@
 import { spawn } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { linkModules, repositoryRoot as root } from '../../test/repository.ts';
 import { type WorldName, worldNames } from '../worlds.ts';
@@ -46,11 +46,10 @@ export interface Verdict {
 /** A copy of the build whose files can be changed. */
 class Copy {
   readonly folder: string = mkdtempSync(join(tmpdir(), 'tuplet-mutants-'));
-  /** How long to search for a seed that kills a mutant. */
-  readonly #seconds: number;
+  readonly #options: Pick<Options, 'seconds' | 'tests'>;
 
-  constructor(seconds: number) {
-    this.#seconds = seconds;
+  constructor(options: Pick<Options, 'seconds' | 'tests'>) {
+    this.#options = options;
     for (const name of ['proto', 'client', 'client/tools', 'server']) {
       mkdirSync(join(this.folder, name));
       cpSync(join(root, name, 'package.json'), join(this.folder, name, 'package.json'));
@@ -91,24 +90,26 @@ class Copy {
 
   async #run(mutant: Mutant): Promise<Omit<Verdict, 'mutant'>> {
     const { world = 'node', profile, test } = mutant;
-    if (test !== undefined) return failTest(this.folder, test);
+    if (test !== undefined) return failTests(this.folder, [test]);
     const key = `${world} ${profile}`;
     const rare = rareSeeds.get(key) ?? [];
     rareSeeds.set(key, rare);
     const known = earlier.get(rowStart(mutant));
-    for (const seed of new Set([...(known ? [known.seed] : []), ...rare.slice(-3)])) {
+    for (const seed of new Set([...(known?.seed ? [known.seed] : []), ...rare.slice(-3)])) {
       const again = await this.#hunt({ world, seed, seeds: 1, profile });
       if (again.outcome === 'killed') return again;
     }
     const seeds = world === 'raft' ? raftSeedsMax : seedsMax;
     const found = await this.#hunt({ world, seed: 1, seeds, profile });
     if (found.outcome === 'killed' && found.seed >= rareSeedMin) rare.push(found.seed);
-    return found;
+    if (found.outcome !== 'alive' || !this.#options.tests) return found;
+    const tested = await failTests(this.folder, testsBeside(mutant));
+    return tested.outcome === 'killed' ? tested : found;
   }
 
   /** A seed that fails without the mutant, too, does not count. */
   async #hunt(choice: Hunt): Promise<Omit<Verdict, 'mutant'>> {
-    const found = await hunt(this.folder, choice, this.#seconds);
+    const found = await hunt(this.folder, choice, this.#options.seconds);
     if (found.outcome !== 'killed') return found;
     const { seed, checker } = found;
     if (await isSound({ ...choice, seed, seeds: 1 })) return found;
@@ -165,13 +166,29 @@ async function hunt(
   return { outcome: survived ? 'alive' : 'broken', seed: 0, checker: '', message };
 }
 
-/** Runs a test file of the build in a folder. */
-async function failTest(folder: string, test: string): Promise<Omit<Verdict, 'mutant'>> {
+/** The unit tests in the folders of the changed files, and in the folders above these. */
+function testsBeside({ edits }: Mutant): string[] {
+  const folders = edits.flatMap(({ file }) => [dirname(file), dirname(dirname(file))]);
+  return [...new Set(folders)].map((folder) => `${folder}/test/*.test.js`);
+}
+
+/** Runs test files of the build in a folder, until one fails. */
+async function failTests(
+  folder: string,
+  tests: readonly string[],
+): Promise<Omit<Verdict, 'mutant'>> {
   const ava = join(root, 'node_modules/.bin/ava');
-  const { output } = await runNode(folder, [ava, '--timeout', '30s', test]);
+  const { output } = await runNode(folder, [ava, '--fail-fast', '--timeout', '30s', ...tests]);
   const [, message] = /✘ \[fail\]: (.*)/.exec(output) ?? [];
-  if (message !== undefined)
-    return { outcome: 'killed', seed: 0, checker: basename(test, '.js'), message };
+  if (message !== undefined) {
+    const [, file] = /(\S+\.test)\.ts:\d+/.exec(output) ?? [];
+    return {
+      outcome: 'killed',
+      seed: 0,
+      checker: basename(file ?? tests[0] ?? '', '.js'),
+      message,
+    };
+  }
   const outcome = output.includes('✘') ? 'broken' : 'alive';
   return { outcome, seed: 0, checker: '', message: output.slice(-300).replaceAll('\n', ' ') };
 }
@@ -198,7 +215,7 @@ async function runNode(
 }
 
 function rowOf({ mutant, outcome, seed, checker, message }: Verdict): string {
-  const by = mutant.test === undefined ? `seed ${seed}` : 'test';
+  const by = seed > 0 ? `seed ${seed}` : 'test';
   const killer = `${by.padEnd(9)} ${checker.padEnd(24)} ${message.slice(0, 60)}`;
   const what = outcome === 'killed' ? killer : `${outcome} ${message}`;
   return `  ${mutant.name.padEnd(59)} ${what}\n`;
@@ -211,7 +228,7 @@ Raft world) or --seconds. The exit code is 0 if all were killed, otherwise 1.
 Examples:
   $ npm run mutants                             # all mutants; takes hours if the simulation has changed
   $ npm run mutants -- --only 'returned|torn tail'
-  $ npm run mutants -- --seconds 30             # a first pass, which shows the hard ones
+  $ npm run mutants -- --seconds 30 --tests     # a quick pass
   $ npm run mutants -- --world raft --table docs/development/mutants.md # keeps the other rows
   $ npm run mutants -- --world node --in cluster # node mutants in a cluster
 `;
@@ -242,6 +259,7 @@ interface Options {
   readonly only: string;
   readonly workers: number;
   readonly seconds: number;
+  readonly tests?: true;
   readonly world?: WorldName;
   readonly in?: WorldName;
   readonly table?: string;
@@ -264,6 +282,7 @@ function parseOptions(): Options {
       countOf,
       secondsDefault,
     )
+    .option('--tests', 'if no seed kills a mutant, run the unit tests beside the changed code')
     .addOption(new Option('--world <name>', 'only mutants of this world').choices(worldNames))
     .addOption(
       new Option('--in <name>', 'run all of them in this world instead of their own').choices(
@@ -301,7 +320,7 @@ async function main(): Promise<number> {
   const begunMs = Date.now();
   const verdicts: Verdict[] = [];
   const work = async (): Promise<void> => {
-    const copy = new Copy(values.seconds);
+    const copy = new Copy(values);
     try {
       for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) {
         const verdict = await copy.try(next);
