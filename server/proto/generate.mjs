@@ -15,15 +15,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
-import {
-  camel,
-  doc,
-  kebab,
-  load,
-  loadContract,
-  pascal,
-  writeSource,
-} from '../../proto/tools/names.mjs';
+import { camel, doc, kebab, load, pascal, writeSource } from '../../proto/tools/names.mjs';
 import { descriptorsText } from './descriptors.mjs';
 import { problemsOf, writeReleased } from './released.mjs';
 
@@ -549,9 +541,8 @@ ${importsOf(text, others)}`;
 }
 
 const internal = load(import.meta.dirname, internalProtos);
-const messages = { contract: loadContract(), internal };
-if (process.argv.includes('--release')) writeReleased(messages, levelMax);
-const problems = problemsOf(messages, levelMax);
+if (process.argv.includes('--release')) writeReleased(internal, levelMax);
+const problems = problemsOf(internal, levelMax);
 if (problems.length > 0) {
   process.stderr.write(`${problems.join('\n')}\n`);
   process.exit(1);

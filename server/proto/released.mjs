@@ -1,17 +1,13 @@
 /**
- * Compares the .proto files with the last release (released.json), because running clusters and
- * programs use those messages. A field of the API can go with its message, or if its number is
- * reserved. In the messages between
- * servers and in their logs, fields can only be added, with the level from which they exist.
- *
- * node server/proto/generate.mjs --release   writes released.json. Only for a new version.
+ * Compares the messages between servers and in their files with the last release (released.json), because
+ * running clusters use those. Fields can only be added, with the level from which they exist. For the
+ * public API, `buf breaking` does the same.
  */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
 
 const path = join(import.meta.dirname, 'released.json');
-const internal = '.tuplet.internal.';
 
 /** All fields and enum values: what determines their bytes, by name. */
 function contentsOf(messages) {
@@ -30,7 +26,7 @@ function contentsOf(messages) {
     }
     for (const inner of item.nestedArray ?? []) visit(inner);
   };
-  for (const each of Object.values(messages)) visit(each.lookup('tuplet'));
+  visit(messages.lookup('tuplet.internal'));
   return contents;
 }
 
@@ -47,18 +43,10 @@ export function writeReleased(messages, level) {
  * a level.
  */
 export function problemsOf(messages, levelMax) {
-  // Until the first release, every message can change.
-  if (!existsSync(path)) return [];
   const { level, ...released } = JSON.parse(readFileSync(path, 'utf8'));
   const contents = contentsOf(messages);
-  const isRetired = (name, shape) =>
-    !name.startsWith(internal) &&
-    (messages.contract
-      .lookup(name.slice(0, name.lastIndexOf('.')))
-      ?.isReservedId(Number.parseInt(shape, 10)) ??
-      true);
   const problems = Object.entries(released)
-    .filter(([name, shape]) => contents.get(name)?.shape !== shape && !isRetired(name, shape))
+    .filter(([name, shape]) => contents.get(name)?.shape !== shape)
     .map(
       ([name, shape]) =>
         `${name} was released as "${shape}" and must stay: add a new field instead`,
@@ -66,7 +54,7 @@ export function problemsOf(messages, levelMax) {
   const isReleased = ({ fullName }) =>
     Object.keys(released).some((name) => name.startsWith(`${fullName}.`));
   for (const [name, { parent, since = 0 }] of contents) {
-    const isFree = !name.startsWith(internal) || parent.options?.['(open)'] || !isReleased(parent);
+    const isFree = parent.options?.['(open)'] || !isReleased(parent);
     if (name in released || isFree || (since > level && since <= levelMax)) continue;
     problems.push(
       `${name} is new: servers of the last release cannot read it. Add the option (since) = ${level + 1}, or (value_since) for a value, and set levelMax in server/src/schema/levels.ts to at least that. server/src/schema/DESIGN.md tells more`,

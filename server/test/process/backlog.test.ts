@@ -65,7 +65,7 @@ test('templates, changes and events see the whole content of tuples in files [4.
   t.deepEqual(taken, [...mails.slice(0, 3), changed, ...mails.slice(4)]);
 });
 
-test('backups, exports and rescues contain the tuples in files [4.30] [4.31]', async (t) => {
+test('backups, exports and rescues contain the tuples in files [4.31]', async (t) => {
   const { server, url, spilled } = await serve(t);
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-backlog-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
