@@ -208,3 +208,5 @@ async def test_an_empty_filter_removes_nothing(client, create_space):
     with pytest.raises(ValueError, match="outcomes must not be empty"):
         await shop.jobs.remove_history(("order", int), outcomes=[])
     assert len(await shop.jobs.history()) == 1
+    with pytest.raises(ValueError, match="at least 1"):
+        await shop.jobs.redrive(0)

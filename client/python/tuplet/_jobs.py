@@ -89,6 +89,8 @@ class Jobs:
         retry = {"retry_in": duration_of(retry_in)}
         if not isinstance(template, int):
             return await self._change(template, retry=retry)
+        if template < 1:
+            raise ValueError(f"an id must be at least 1, got {template}")
         search = {"template": template_of((...,)), "states": states_of(["dead", "delayed"])}
         found = (await self._space._call("Read", tuple_id=template, failed=True, **search)).found
         if not found:

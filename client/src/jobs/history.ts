@@ -116,7 +116,7 @@ export interface FinishedJob<Tuple = readonly unknown[]> {
 /** A part of a search. It can be empty although more jobs follow. */
 export interface HistoryPage<Tuple = readonly unknown[]> {
   readonly jobs: readonly FinishedJob<Tuple>[];
-  /** Pass it as `from` to get the following jobs. Undefined if there are none. */
+  /** Pass it as the option `cursor` to get the following jobs. Undefined if there are none. */
   readonly cursor: string | undefined;
   /** The history has every job that ended at this time or later. */
   readonly completeSince: Timestamp;
@@ -183,10 +183,12 @@ export class HistorySearch<Tuple = readonly unknown[]>
 
   /**
    * Removes all matching jobs from the history, and resolves with their number. That can be too low after
-   * a lost connection. If it rejects, some jobs may be removed: call it again. Needs the right to take.
+   * a lost connection. If it rejects, some jobs may be removed: call it again. Needs the right to take,
+   * and a template or another condition.
    */
   async remove(): Promise<number> {
     let { cursor = '', limit } = this.#options;
+    if (this.#options.reason === '') rejectOption('reason', '', 'a string that is not empty');
     let count = 0;
     do {
       const search = { ...this.#request, pageToken: cursor, limit };

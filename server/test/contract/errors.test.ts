@@ -24,6 +24,7 @@ const failing: readonly (readonly [string, (client: BareClient) => Promise<CallF
     (c) => c.failure(methods.write, { space: jobs, items: [{ tuple: new Uint8Array(0) }] }),
   ],
   ['REQUEST_INVALID', (c) => c.failure(methods.commit, increment(template(any, any)))],
+  ['REQUEST_INVALID', (c) => c.failure(methods.count, { space: jobs, states: [0] })],
   ['FIELD_MISMATCH', (c) => c.failure(methods.commit, increment(job))],
   ['CONDITION_FAILED', (c) => c.failure(methods.commit, increment(template('job', 7)))],
   [

@@ -116,6 +116,8 @@ test('jobs can be removed from a history, wherever their blocks are [13.9]', asy
   const numbers = await numbersIn(shop);
   // In a file, the whole of a block, and in the open block.
   const gone = (number: unknown): boolean => number === 3 || (Number(number) > 9 && number !== 38);
+  await t.throwsAsync(shop.jobs.history().remove(), { message: /to remove all jobs/ });
+  await t.throwsAsync(shop.jobs.history([f.rest], { reason: '' }).remove(), { message: /empty/ });
   t.is(await shop.jobs.history(undefined, { containing: ['c3'] }).remove(), 1);
   t.is(await shop.jobs.history(['order', f.between(10, 37), f.rest]).remove(), 28);
   const run = (...args: string[]) =>
@@ -337,7 +339,7 @@ test('a node starts without a file of its history, and a search says so [13.6, 1
   const after = await searched(later);
   t.true(after.count > 1 && after.count < 500, 'the newer jobs are found');
   t.is(after.error?.reason, 'HISTORY_DAMAGED');
-  t.is(await later.jobs.history().remove(), after.count, 'lost jobs do not stop a removal');
+  t.is(await later.jobs.history([f.rest]).remove(), after.count, 'lost jobs do not stop a removal');
 });
 
 test('workers are named only to users that can observe [13.4]', async (t) => {

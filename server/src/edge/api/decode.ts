@@ -555,7 +555,9 @@ function openSessionOf({ lease, name }: contract.OpenSessionRequest): Request {
 /** The states that a call names, or the default (semantics 3.16). */
 export function statesOf(states: readonly contract.TupleState[]): States {
   if (states.length === 0) return untakenStates;
-  return [...new Set(states.map((state) => stateOf.get(state) ?? 'ready'))];
+  const nameOf = (state: contract.TupleState): States[number] =>
+    stateOf.get(state) ?? reject('REQUEST_INVALID', 'states', 'must not contain UNSPECIFIED');
+  return [...new Set(states.map(nameOf))];
 }
 
 /** Whether a search leaves out tuples that have never failed. */
@@ -570,6 +572,7 @@ function hasFailedOnly(
 }
 
 const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
+  [TupleState.READY, 'ready'],
   [TupleState.HANDED, 'handed'],
   [TupleState.CLAIMED, 'claimed'],
   [TupleState.DELAYED, 'delayed'],

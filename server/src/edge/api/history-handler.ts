@@ -164,6 +164,13 @@ function removalIn(bytes: Uint8Array): contract.SearchHistoryRequest {
   if (search === null) reject('REQUEST_INVALID', 'search', 'missing; set the jobs to remove');
   if (search.limit > 0)
     reject('REQUEST_INVALID', 'limit', 'must not be set: all matches are removed');
+  const { template, since, until, outcomes, tupleId, containing, reason } = search;
+  if (
+    ![template, since, until, outcomes.length, tupleId, containing.length, reason].some(Boolean)
+  ) {
+    const text = 'missing; to remove all jobs, use a template that matches every tuple';
+    reject('REQUEST_INVALID', 'search.template', text);
+  }
   return search;
 }
 

@@ -137,7 +137,10 @@ type Needed = Right[] | 'user' | 'any' | 'observer' | 'admin';
 const others: Partial<Record<MethodName, readonly [Needed, Uint8Array]>> = {
   notify: [['notify'], contract.NotifyRequest.encode({ space, from: { kind: 'now', value: {} } })],
   searchHistory: [['read'], contract.SearchHistoryRequest.encode({ space })],
-  removeHistory: [['read', 'take'], contract.RemoveHistoryRequest.encode({ search: { space } })],
+  removeHistory: [
+    ['read', 'take'],
+    contract.RemoveHistoryRequest.encode({ search: { space, template: job } }),
+  ],
   exchange: ['user', contract.ExchangeRequest.encode({ wantsTopology: true })],
   work: [['take'], contract.WorkRequest.encode({ start: { space: space, template: job } })],
   describeSpace: ['any', contract.DescribeSpaceRequest.encode({ name: space })],

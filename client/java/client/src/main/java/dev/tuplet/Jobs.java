@@ -61,6 +61,7 @@ public final class Jobs {
 
   /** Retries the job with this id, if it has failed. Returns whether it did. */
   public boolean redrive(long id) {
+    if (id < 1) throw new IllegalArgumentException("an id must be at least 1, got " + id);
     var read = ReadRequest.newBuilder().setTemplate(Template.of(Tuple.class).encoded);
     read.setTupleId(id).setFailed(true).addAllStates(Space.encode(State.DEAD, State.DELAYED));
     var found = space.call(read).getRead().getFoundList();
