@@ -168,10 +168,12 @@ class Pump {
   }
 
   async #reject(id: unknown, error: unknown): Promise<void> {
+    // After the table was truncated, an earlier rejected row can have the same id.
     await this.#run.database.query(
       `with bad as (delete from ${this.#name} where id = $1 returning *)
-        insert into tuplet_rejected select $2, id::text, row_to_json(bad), $3 from bad
-        on conflict do nothing`,
+        insert into tuplet_rejected select $2, case
+          when exists (select from tuplet_rejected old where name = $2 and old.id = bad.id::text)
+          then id::text || '#' || txid_current() else id::text end, row_to_json(bad), $3 from bad`,
       [id, this.#options.table, reasonOf(error)],
     );
   }

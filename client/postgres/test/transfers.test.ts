@@ -412,6 +412,8 @@ test('a pump writes the tuples of all rows in order, except those that the serve
   const reasons = `select id, reason from tuplet_rejected where name = 'lines' order by id`;
   t.regex(postgres.sql(reasons), /^120\|.* limit 1048576.*\n200\|it is wrong$/);
   t.true(moving.lagMs < 60_000);
+  postgres.sql(`insert into lines (id, text) values (200, 'wrong')`);
+  await until(t, `select count(*)::text from tuplet_rejected where name = 'lines'`, '3');
 });
 
 test('a pump rejects a row whose unique key exists, and replaces no record', async (t) => {

@@ -3,6 +3,7 @@
 import multiprocessing
 import os
 import subprocess
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -113,3 +114,37 @@ def test_a_dataclass_names_a_tag_without_asyncio(server, create_space):
         space.put(Seat(1))
         assert space.get(Seat, 1) == Seat(1)
         assert space.transact(lambda tx: tx.get(Seat, 1)) == Seat(1)
+
+
+def test_a_generator_of_results_runs_in_the_thread_of_its_caller(server, create_space):
+    with tuplet.sync.connect(server) as client:
+        space = client.space(create_space())
+        space.write(("job",))
+        space.claim(("job",)).complete(("count", space.count()) for _ in range(1))
+        assert space.take(("count", int)) == ("count", 1)
+
+
+def test_closing_the_client_ends_a_waiting_read_with_an_error(server, create_space):
+    client = tuplet.sync.connect(server)
+    space = client.space(create_space())
+    with ThreadPoolExecutor() as threads:
+        reading = threads.submit(space.read, ("never",))
+        space.read(("never",), wait=0.2)
+        client.close()
+        assert reading.exception().reason == "CLIENT_CLOSED"
+
+
+def test_a_worker_that_outlives_the_main_thread_fails_no_job(server, create_space):
+    name = create_space(max_errors=1)
+    program = f"""
+import threading, tuplet.sync
+def run():
+    threading.main_thread().join()
+    with tuplet.sync.connect({server!r}) as client:
+        client.space({name!r}).write(("job",))
+        client.space({name!r}).worker(("job",), print).wait()
+threading.Thread(target=run).start()
+"""
+    subprocess.run([sys.executable, "-c", program], timeout=30)
+    with tuplet.sync.connect(server) as client:
+        assert client.space(name).count(("job",), states=["dead"]) == 0

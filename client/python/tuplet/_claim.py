@@ -214,7 +214,7 @@ class Claim:
             check_awaited()
         if callable(results):
             return await self._transact(results, self._commit_end, own_steps=0)
-        await self._confirm(self._complete(results))
+        await self._confirm(self._complete(whole(results)))
 
     async def fail(
         self, reason: str, *, retry: bool = True, retry_in: Seconds | None = None
@@ -465,7 +465,7 @@ class SyncClaim:
     def complete(self, results: Callable[[SyncTransaction], T]) -> T: ...
     def complete(self, results: Any = ()) -> Any:
         """See `tuplet.Claim.complete`."""
-        return self._block(self._inner.complete, with_sync(results))
+        return self._block(self._inner.complete, with_sync(whole(results)))
 
     def _block(self, method: Any, /, *args: Any, **options: Any) -> Any:
         self._space._client._check_open()
@@ -477,6 +477,11 @@ class SyncBatch(tuple[SyncClaim, ...]):
 
     def step(self, name: str, run: Callable[..., Any]) -> Any:
         return self[0]._block(Batch(each._inner for each in self).step, name, run)
+
+
+def whole(results: Any) -> Any:
+    """The code of a generator belongs to the handler, so it ends before the results are stored."""
+    return list(results) if isinstance(results, Iterator) else results
 
 
 def _is_loss(error: TupletError) -> bool:

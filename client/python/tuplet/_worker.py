@@ -7,13 +7,13 @@ import contextvars
 import inspect
 import random
 import sys
-from collections.abc import AsyncIterator, Generator, Iterator
+from collections.abc import AsyncIterator, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any
 
 from ._awaiting import all_awaited
-from ._claim import Batch, Claim, SyncBatch, SyncClaim
+from ._claim import Batch, Claim, SyncBatch, SyncClaim, whole
 from ._contract import CONTINUING, FULL, TupletError, log
 from ._failure import POSTPONE_SECONDS, Failure, Postponed, Suspended, cause_of, failure_of
 from ._stream import WorkStream, key_of
@@ -116,6 +116,15 @@ class Worker:
         # They run at the same time, because all their timeouts have begun.
         for group in filter(None, [usual, *([each] for each in claims if each.ending)]):
             self._spawn(_Run(self, group).work())
+
+    def _in_thread(self, call: Any) -> asyncio.Future[Any]:
+        try:
+            return self._loop.run_in_executor(self._threads, *call)
+        except RuntimeError as error:
+            # Python starts no more work in a pool after the main thread has returned.
+            log.error("the worker stops, because it cannot run its handler: %s", error)
+            self.close()
+            raise Postponed("the handler has not begun", unstarted=True) from error
 
     def _spawn(self, work: Any) -> None:
         task = self._loop.create_task(work)
@@ -236,8 +245,8 @@ class _Run:
                 results: Any = handler(Batch(claims) if is_batch else first)
             else:
                 job = SyncBatch(map(SyncClaim, claims)) if is_batch else SyncClaim(first)
-                call: Any = contextvars.copy_context().run, guarded, lambda: _whole(handler(job))
-                results = await worker._loop.run_in_executor(worker._threads, *call)
+                call: Any = contextvars.copy_context().run, guarded, lambda: whole(handler(job))
+                results = await worker._in_thread(call)
             if inspect.isawaitable(results) or isinstance(results, AsyncIterator):
                 self._task = asyncio.current_task()
                 if any(each.lost for each in claims):
@@ -274,15 +283,10 @@ def _raise(error: BaseException) -> None:
     raise error
 
 
-def _whole(results: Any) -> Any:
-    """The code of a generator belongs to the handler, so it ends before the results are stored."""
-    return list(results) if isinstance(results, Iterator) else results
-
-
 async def _finished(results: Any) -> Any:
     if isinstance(results := await resolved(results), AsyncIterator):
         return [each async for each in results]
-    return _whole(results)
+    return whole(results)
 
 
 def _warn(error: BaseException, claim: Claim) -> None:

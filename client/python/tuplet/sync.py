@@ -6,6 +6,7 @@ with tuplet.sync.connect("tuplet://127.0.0.1:7447") as client:
 
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import CancelledError
 from functools import partial
 from typing import Any, TypeVar
 
@@ -30,7 +31,11 @@ class _Blocking:
     def _block(self, method: Any, /, *args: Any, **options: Any) -> Any:
         if asyncio._get_running_loop() is self._client._loop:
             raise RuntimeError("an async handler cannot call tuplet.sync; use tuplet.connect")
-        return block(self._client._run, method, *args, **options)
+        try:
+            return block(self._client._run, method, *args, **options)
+        except CancelledError:
+            self._client._check_open()  # Closing the client cancels its calls.
+            raise
 
 
 class Client(_Blocking):

@@ -80,6 +80,8 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   readonly ending: Ending | undefined;
   /** Set while the transaction of `complete` runs. */
   completion: Promise<unknown> | undefined;
+  /** Set if the job must run again alone. It decides the outcome, even if the handler catches it. */
+  postponement: Postponement | undefined;
   readonly #calls: SpaceCalls;
   readonly #link: ClaimLink;
   #isSettled = false;
@@ -262,7 +264,8 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     if (!this.#link.worker?.isInBatch) return;
     const message =
       'a job that has steps or waits of its own runs alone; for one call with all jobs of a batch, use `batch.step`';
-    throw new Postponement(message, 0, 1);
+    this.postponement = new Postponement(message, 0, 1);
+    throw this.postponement;
   }
 
   /** Stores a step or its begin. Retries while that can succeed, because otherwise the step would run again. */
@@ -427,6 +430,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   }
 
   #end(method: Method, send: () => Promise<void>): Promise<void> {
+    if (this.postponement && method !== methods.release) return Promise.reject(this.postponement);
     let answer: Promise<void>;
     try {
       answer = send();

@@ -229,6 +229,8 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
           if (failure.reason === 'CURSOR_COMPACTED' && this.#canRestart) {
             this.#from = { kind: 'all', value: {} };
             this.#seen.clear();
+            // All tuples come again, so nothing can be missed. The program may await `ready` before it reads.
+            this.#began();
             yield syncEvent('restarted');
             continue;
           }

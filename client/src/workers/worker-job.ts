@@ -164,14 +164,15 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
 
   /** Whether the job returns to the space although it has not failed. */
   isReturning(returned: Return): boolean {
-    if (this.claim.interruption instanceof Failure) return true;
+    if (this.claim.interruption instanceof Failure || this.claim.postponement) return true;
     return returned.status === 'rejected' && readable(returned.reason) instanceof Postponement;
   }
 
   /** Reports how the handler has ended, unless it has ended the claim itself. Never rejects. */
   finish(returned: Return): Promise<void> | undefined {
+    const { completion, postponement } = this.claim;
+    if (postponement !== undefined) return this.#fail(postponement, false);
     // A completion that the handler has not awaited must not be overtaken by one without its changes.
-    const { completion } = this.claim;
     if (completion !== undefined)
       return completion.then(ignore, (error) => this.#fail(error, true));
     if (returned.status === 'rejected') return this.#fail(readable(returned.reason), false);

@@ -182,10 +182,11 @@ async function failTests(
   const [, message] = /✘ \[fail\]: (.*)/.exec(output) ?? [];
   if (message !== undefined) {
     const [, file] = /(\S+\.test)\.ts:\d+/.exec(output) ?? [];
+    const fallback = tests[0]?.includes('*') ? 'a unit test' : tests[0];
     return {
       outcome: 'killed',
       seed: 0,
-      checker: basename(file ?? tests[0] ?? '', '.js'),
+      checker: basename(file ?? fallback ?? '', '.js'),
       message,
     };
   }

@@ -16,6 +16,16 @@ function writeJobs(space: Space, count: number): Promise<unknown> {
   return space.writeMany(Array.from({ length: count }, (_, n) => ['job', n]));
 }
 
+test('a job with a step of its own runs alone, even if its handler catches errors [5.25]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await writeJobs(space, 3);
+  const handler: BatchHandler<Job> = (_, claims) =>
+    claims.map(async (claim) => [['done', await claim.step('send', () => 1).catch(() => 0)]]);
+  await using _worker = space.worker(job, handler, { batch: 3, batchWaitMs: 1_000, onFailure });
+  await advanceUntil(node, space.readMany(done, { min: 3 }));
+  t.is(await space.sum(done, 1), 3);
+});
+
 test('a batch begins when it is full or has waited, and each job has its own outcome [5.25]', async (t) => {
   const { node, space } = await startHouse(t);
   await writeJobs(space, 7);

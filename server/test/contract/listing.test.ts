@@ -163,7 +163,9 @@ test('a reader that was away for longer than the history learns what has gone [8
   await space.write(['job', 'new']);
   const seen = [];
   const from = JSON.parse(JSON.stringify(early.position ?? ''));
-  for await (const { kind, tuple } of space.notify(['job', m.string], { from })) {
+  const later = space.notify(['job', m.string], { from });
+  await later.ready;
+  for await (const { kind, tuple } of later) {
     seen.push([kind, tuple?.[1]]);
     if (kind === 'synced') break;
   }

@@ -1,6 +1,5 @@
 /** A program means the same in one partition and in several: each test runs on both (semantics 6.17). */
 
-import { EventEmitter, once } from 'node:events';
 import { t as m, metaOf, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { methods } from '../gateway/client.ts';
@@ -517,26 +516,6 @@ both('an answer holds 3.25 MiB of tuples, however many they are [1.20]', async (
   t.like(error, { reason: 'REQUEST_TOO_LARGE' });
 });
 
-both('a commit with a stale read conflicts, although a tuple is busy [15.3]', async (t, bed) => {
-  const { space, node } = bed;
-  await bed.spread();
-  await fill(space, 9);
-  await space.claim(['item', 0, m.int]);
-  for (const flag of numbers(9).slice(1)) {
-    const steps = new EventEmitter();
-    const transaction = space.transact(async (tx) => {
-      if ((await tx.get('item', flag)) === undefined) return;
-      steps.emit('read');
-      await once(steps, 'changed');
-      tx.put(['item', 0, flag]);
-    });
-    await once(steps, 'read');
-    await space.delete('item', flag);
-    steps.emit('changed');
-    await t.notThrowsAsync(advanceUntil(node, transaction));
-  }
-});
-
 both('a list that waits through a split ends on time, with nothing [3.19]', async (t, bed) => {
   const wait = { seconds: 60, nanos: 0 };
   const request = { space: 'jobs', template: template('item', any, any), limit: 10, wait };
@@ -545,4 +524,16 @@ both('a list that waits through a split ends on time, with nothing [3.19]', asyn
   await bed.node.advance(30_000);
   await bed.spread();
   t.deepEqual((await advanceUntil(bed.node, reading)).found, []);
+});
+
+test('a cancel with a wrong field removes nothing in other partitions [7.16]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.define('seat', { fields: { id: m.int } });
+  await space.writeMany(numbers(8).map((at) => [`tag ${at}`, at]));
+  for (const at of numbers(8)) {
+    const wrong = m.union(['seat', m.string], [`tag ${at}`, m.int]);
+    t.like(await t.throwsAsync(space.cancel(wrong)), { reason: 'FIELD_MISMATCH' });
+  }
+  t.is(await space.count(), 8);
+  t.is(await space.cancel(m.union(...numbers(8).map((at) => [`tag ${at}`, m.int] as const))), 8);
 });

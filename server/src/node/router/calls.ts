@@ -5,6 +5,7 @@ import { descendants, rootOf } from '../../core/cluster/lineage.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
 import { stateNumbers } from '../../core/partition/store/rows.ts';
 import type { Call, CallPorts } from './call.ts';
+import { afterFieldChecks } from './check-fields.ts';
 import { cursorInvalid, decodePageCursor, queryFingerprint } from './cursors.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
 import { type Arranger, arrangeCall } from './kinds/arrange-call.ts';
@@ -344,9 +345,13 @@ function listDefinitions({ maker, number, space }: Making): Call {
   return new DefinitionsCall(maker.ports, number, space.everywhere(), asked);
 }
 
-function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest): Call | Failure {
+function changeJobs(making: Making, request: ChangeJobsRequest): Call | Failure {
+  const { maker, number, space } = making;
   const target = space.target(request.template, 'template', true);
   if (isFailure(target)) return target;
+  // Only the partition of a tag knows its fields. The others must not change jobs if that one rejects the call.
+  if (!request.isChecked && target.template.alternatives.length > 1 && target.partitions.length > 1)
+    return run(making, afterFieldChecks(space, { ...request, template: request.template.slice() }));
   const states = request.states.reduce((bits, state) => bits | (1 << stateNumbers[state]), 0);
   const selection = { space: space.id, template: target.template, states };
   const { ports, spaces } = maker;

@@ -1,7 +1,8 @@
 /** Lets the leaders check a template that they would otherwise not see (semantics 7.16). */
 import { fixedValue } from '@tuplet/proto';
 import { type Failure, isFailure } from './failure.ts';
-import type { Answer, Request } from './request.ts';
+import { type Calls, perform } from './kinds/procedure.ts';
+import type { Answer, ChangeJobsRequest, Request } from './request.ts';
 import type { RoutedSpace } from './routing.ts';
 
 /** A count of no states, which searches nothing. The list is empty unless the template has a plain tag. */
@@ -12,6 +13,13 @@ export function fieldChecks(space: RoutedSpace, template: Uint8Array | undefined
   return hasTag
     ? [{ kind: 'count', space: { name: space.record.name }, template, states: [] }]
     : [];
+}
+
+/** Changes the jobs unless the template contradicts their fields. */
+export function* afterFieldChecks(space: RoutedSpace, request: ChangeJobsRequest): Calls {
+  const answers = yield fieldChecks(space, request.template);
+  const checked = { ...request, space: { name: space.record.name }, isChecked: true };
+  return answers.find(isFailure) ?? (yield* perform(checked));
 }
 
 export function isMismatch(answer: Answer): answer is Failure {

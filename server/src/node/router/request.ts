@@ -261,6 +261,8 @@ export interface ChangeJobsRequest {
   readonly change: JobChange;
   /** How long the call can take. More than 0. */
   readonly waitMs: number;
+  /** Set once the partitions have compared the template with their named fields. */
+  readonly isChecked?: boolean;
 }
 /** Waits until a claim has ended. */
 interface WatchClaimRequest {

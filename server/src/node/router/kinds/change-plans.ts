@@ -1,5 +1,6 @@
 /** Checks the requests that change tuples without a transaction, and creates their calls. */
 
+import { errorRow } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { CallId, PartitionId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
@@ -142,7 +143,9 @@ function answerOfAll(request: ChangeRequest, outcomes: readonly PartOutcome[]): 
   const answers = outcomes.map(({ part, outcome }) =>
     isFailure(outcome) ? outcome : answerOf(request.kind, outcome, part.partition),
   );
-  const failure = answers.find(isFailure);
+  const failures = answers.filter(isFailure);
+  // The call has certainly failed only if it has in each partition.
+  const failure = failures.find(({ reason }) => !errorRow(reason).definite) ?? failures[0];
   if (request.kind !== 'settle') {
     const found = answers.find((answer) => 'found' in answer && answer.found);
     return found ?? failure ?? present(answers[0], 'a change must have a part');

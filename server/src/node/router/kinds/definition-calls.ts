@@ -1,5 +1,5 @@
 /** Sets and lists definitions, and reads by unique keys. */
-import { identityOfValue, limits, valueText } from '@tuplet/proto';
+import { errorRow, identityOfValue, limits, valueText } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { CallId, PartitionId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
@@ -25,6 +25,7 @@ export class DefinitionsCall extends RepeatableCall {
   readonly #asked: Omit<DefinitionCall, 'kind' | 'call'>;
   /** The partitions that get a definition when the first one has accepted it. */
   #later: readonly PartitionId[];
+  #isAccepted = false;
   /** By their first tags. Several partitions can have a definition. */
   readonly #found = new Map<string, Definition>();
 
@@ -42,12 +43,18 @@ export class DefinitionsCall extends RepeatableCall {
 
   /** One partition decides, so two programs cannot each win in some partitions. */
   protected override end(answer: Answer): void {
+    if (this.#isAccepted && isFailure(answer) && errorRow(answer.reason).retryable) {
+      const message = `only some partitions have the definition; repeat the call: ${answer.message}`;
+      super.end({ reason: 'OUTCOME_UNKNOWN', message });
+      return;
+    }
     if (isFailure(answer) || this.#found.size > 0 || this.#later.length === 0) {
       super.end(answer);
       return;
     }
     for (const partition of this.#later) this.open.set(partition, undefined);
     this.#later = [];
+    this.#isAccepted = true;
     this.start();
   }
 

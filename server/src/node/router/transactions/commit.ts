@@ -102,8 +102,8 @@ function conclude(
   const { reads } = request.transaction;
   const isDecided = last !== undefined && !isFailure(last.outcome);
   const isVeto = isDecided && isFailure(answer);
-  const isBusy = isFailure(answer) && answer.reason === 'TUPLE_BUSY' && reads.length > 0;
-  if (isBusy || (isVeto && answer.reason !== 'CONFLICT')) {
+  // T6: only a stored veto may become CONFLICT. After TUPLE_BUSY, another copy of the request can still commit.
+  if (isVeto && answer.reason !== 'CONFLICT') {
     confirmVeto(committing, request.transaction, answer);
     return;
   }

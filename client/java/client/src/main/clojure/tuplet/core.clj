@@ -300,7 +300,7 @@
 (def ^:dynamic ^Claim *claim* "The dev.tuplet.Claim of the running handler." nil)
 
 (defn- claim ^Claim []
-  (or *claim* (throw (IllegalStateException. "call this in the handler of a worker, or in with-claim"))))
+  (or *claim* (throw (IllegalStateException. "call this in with-claim, or in a worker without :batch"))))
 
 (defn- ->results
   "Lazy results belong to the handler, so their exceptions are retried. Other values than tuples are not."

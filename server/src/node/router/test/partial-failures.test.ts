@@ -1,0 +1,48 @@
+/** A call to several partitions must not be reported as definitely failed if it may have acted in one. */
+import { fieldPaths, initialPartitionOf } from '@tuplet/proto';
+import test from 'ava';
+import { RouterBench, space } from '../../../../test/router/bench.ts';
+import {
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type Slot,
+  type TupleId,
+} from '../../../base/ids.ts';
+import { routingOf } from '../../../core/cluster/space-checks.ts';
+import type { Definition } from '../../../schema/gen/log.ts';
+
+const slot = routingOf(space).slotOfTag('account') as Slot;
+const [parent, child] = [initialPartitionOf(slot, 4), 5] as [PartitionId, PartitionId];
+const key = fieldPaths.slice(1, 2);
+const jobs = { name: space.name };
+
+function splitBench(): RouterBench {
+  const cut = { slot, keys: { space: space.id, tags: ['account'], key, hash: 2 ** 31 } };
+  const index = 100 as LogIndex;
+  const split = { parent, child, cut, index, revision: index, counter: 100, layout: 1 };
+  return new RouterBench({ splits: [split] });
+}
+
+test('a cancel by id is in doubt if one partition has no leader and the other does not answer [10.5]', (t) => {
+  for (const leaderless of [parent, child]) {
+    const bench = splitBench();
+    bench.lead(leaderless, undefined);
+    const tuple = idIn(parent, 1) as TupleId;
+    const { answers } = bench.call({ kind: 'cancel', space: jobs, operation: undefined, tuple });
+    bench.clock.advance(30_000);
+    t.like(answers[0], { reason: 'OUTCOME_UNKNOWN' });
+  }
+});
+
+test('a definition is in doubt once its first partition has accepted it [10.5]', (t) => {
+  const bench = splitBench();
+  const definition = { tags: ['account'], key, version: 2 } as Partial<Definition> as Definition;
+  const request = { space: jobs, definition, canChange: true, isStep: true };
+  const { answers } = bench.call({ kind: 'define', ...request });
+  const first = bench.one('definitions');
+  bench.lead(first.to === parent ? child : parent, undefined);
+  bench.reply(first, first.to, { kind: 'definitions', definitions: [] });
+  bench.clock.advance(30_000);
+  t.like(answers[0], { reason: 'OUTCOME_UNKNOWN' });
+});
