@@ -177,7 +177,7 @@ export const suites = {
       `${fuzz} --hostile`,
       'npm ci --prefix server/test/queries/packages',
       "FULL_LENGTH=on ava --concurrency 1 --timeout 30m $(grep -rl --include '*.test.js' FULL_LENGTH server/dist)",
-      `${node} server/dist/sim/mutants/run.js`,
+      `${node} server/dist/sim/mutants/run.js --seconds 120 --tests`,
     ],
   },
 };

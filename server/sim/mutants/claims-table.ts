@@ -229,6 +229,7 @@ const elsewhere: readonly Mutant[] = [
     ),
     // On a single node, an outbox message is confirmed before its receiver has written a snapshot.
     world: 'partition',
+    test: 'server/dist/src/core/partition/splits/test/splits.test.js',
   },
   one(
     'snapshots omit the numbers of sent outbox messages',

@@ -2,7 +2,7 @@
  * Deliberate bugs of partitions with several replicas, which a single node cannot show. See
  * table.ts.
  */
-import { type Edit, focused, type Mutant } from './table.ts';
+import { type Edit, focused, type Mutant, tested } from './table.ts';
 
 const group = 'server/dist/src/node/groups/group.js';
 const partitionGroup = 'server/dist/src/node/groups/partition-group.js';
@@ -151,11 +151,14 @@ export const partitionMutants: readonly Mutant[] = [
     "assert(state instanceof PartitionState, 'the state of a partition must be a space');\n            group.replaceState(state, past);",
     "assert(state instanceof PartitionState, 'the state of a partition must be a space');",
   ),
-  one(
-    'a removed replica returns at the next start',
-    replicas,
-    'await this.#parts.storage.bury(partition, replica);',
-    '',
+  tested(
+    'server/dist/src/node/host/test/cluster.test.js',
+    one(
+      'a removed replica returns at the next start',
+      replicas,
+      'await this.#parts.storage.bury(partition, replica);',
+      '',
+    ),
   ),
   focused(
     'moves',

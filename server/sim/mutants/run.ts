@@ -190,6 +190,10 @@ async function failTests(
       message,
     };
   }
+  // A mutant can make a test wait forever. But so can a slow machine.
+  const hangs = output.includes('✘ Timed out') && folder !== root;
+  if (hangs && (await failTests(root, tests)).outcome === 'alive')
+    return { outcome: 'killed', seed: 0, checker: 'a test that hangs', message: '' };
   const outcome = output.includes('✘') ? 'broken' : 'alive';
   return { outcome, seed: 0, checker: '', message: output.slice(-300).replaceAll('\n', ' ') };
 }

@@ -1,6 +1,6 @@
 /** Deliberate bugs in splits, in the order of their rules in the protocol. See table.ts. */
 import { leader, life, partition } from './shop-table.ts';
-import type { Mutant } from './table.ts';
+import { type Mutant, tested } from './table.ts';
 
 const node = 'server/dist/src/node';
 const lineage = 'server/dist/src/core/cluster/lineage.js';
@@ -56,11 +56,14 @@ export const splitMutants: readonly Mutant[] = [
     'super.hasCommitted',
   ),
   // Y2
-  one(
-    'a parent keeps its term after a split',
-    group,
-    'this.#changeTerm === this.replica.term',
-    'false',
+  tested(
+    'server/dist/test/layout/splits.test.js',
+    one(
+      'a parent keeps its term after a split',
+      group,
+      'this.#changeTerm === this.replica.term',
+      'false',
+    ),
   ),
   // Y3
   one(
@@ -70,11 +73,14 @@ export const splitMutants: readonly Mutant[] = [
     'void 0;',
   ),
   one('a child lacks the definitions', division, 'child.definitions.load(item);', 'void 0;'),
-  one(
-    'a child lacks the recent takes',
-    division,
-    'child.definitions.load(item);',
-    "if (item.kind === 'definition') child.definitions.load(item);",
+  tested(
+    'server/dist/test/contract/one-meaning.test.js',
+    one(
+      'a child lacks the recent takes',
+      division,
+      'child.definitions.load(item);',
+      "if (item.kind === 'definition') child.definitions.load(item);",
+    ),
   ),
   one('a child lacks the waits', division, 'child.waits.add(wait);', 'void 0;'),
   one('a child lacks the named readers', division, 'child.readers.load(item);', 'void 0;'),
@@ -104,11 +110,14 @@ export const splitMutants: readonly Mutant[] = [
     'split.counter >= counter',
     'false',
   ),
-  one(
-    'a claim is only looked for where it has begun',
-    lineage,
-    'split.revision >= revision',
-    'false',
+  tested(
+    'server/dist/test/layout/splits.test.js',
+    one(
+      'a claim is only looked for where it has begun',
+      lineage,
+      'split.revision >= revision',
+      'false',
+    ),
   ),
   // Y6
   one(
@@ -118,17 +127,23 @@ export const splitMutants: readonly Mutant[] = [
     'const tuples = new Set();',
   ),
   // Y8
-  one(
-    'the end of a wait does not name the child that has claimed its matches',
-    life,
-    'hasTaken: partition === from, takenFrom }',
-    'hasTaken: partition === from }',
+  tested(
+    'server/dist/test/contract/one-meaning.test.js',
+    one(
+      'the end of a wait does not name the child that has claimed its matches',
+      life,
+      'hasTaken: partition === from, takenFrom }',
+      'hasTaken: partition === from }',
+    ),
   ),
-  one(
-    'a parent does not forward the events of its own named readers',
-    `${partition}/apply.js`,
-    'forward(state, partition, { space, tuples })',
-    'tuples',
+  tested(
+    'server/dist/src/core/partition/splits/test/splits.test.js',
+    one(
+      'a parent does not forward the events of its own named readers',
+      `${partition}/apply.js`,
+      'forward(state, partition, { space, tuples })',
+      'tuples',
+    ),
   ),
   // Y9
   one(

@@ -36,6 +36,11 @@ export function focused(profile: ClusterProfile, mutant: Mutant): Mutant {
   return { ...mutant, profile };
 }
 
+/** Lets a test kill a mutant that seeds hardly ever reach. */
+export function tested(test: string, mutant: Mutant): Mutant {
+  return { ...mutant, test };
+}
+
 const apply = 'server/dist/src/core/partition/apply.js';
 const notify = 'server/dist/src/node/notify/notify.js';
 const savedSession = 'server/dist/src/core/partition/sessions/saved-session.js';

@@ -1,6 +1,6 @@
 /** Deliberate bugs in waits, sweeps, deadlines, priorities and batches. See table.ts. */
 import { leader, life, one, partition } from './shop-table.ts';
-import type { Mutant } from './table.ts';
+import { type Mutant, tested } from './table.ts';
 
 const waits = `${partition}/jobs/waits.js`;
 const sweeps = `${leader}/jobs/sweeps.js`;
@@ -46,14 +46,17 @@ export const workflowMutants: readonly Mutant[] = [
   one(
     'a sweep of several partitions has only one round',
     'server/dist/src/node/router/kinds/sweep.js',
-    'partitions.length === 1',
+    'this.#plan.partitions.length === 1',
     'true',
   ),
-  one(
-    'a sweep does not wait for its outbox',
-    sweeps,
-    'whenAllDelivered(answer)',
-    'whenDelivered([], answer)',
+  tested(
+    'server/dist/src/core/partition-leader/jobs/test/sweeps.test.js',
+    one(
+      'a sweep does not wait for its outbox',
+      sweeps,
+      'whenAllDelivered(answer)',
+      'whenDelivered([], answer)',
+    ),
   ),
   one('a late job can be completed', life, 'deadlineOf(state, row) <= nowMs', 'false'),
   one(

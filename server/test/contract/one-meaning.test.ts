@@ -537,3 +537,26 @@ test('a cancel with a wrong field removes nothing in other partitions [7.16]', a
   t.is(await space.count(), 8);
   t.is(await space.cancel(m.union(...numbers(8).map((at) => [`tag ${at}`, m.int] as const))), 8);
 });
+
+both('the rate of a key remembers the takes from before a split [7.9]', async (t, bed) => {
+  const { space } = bed;
+  await space.define('job', { key: 1, rate: { perKey: '1/h' } });
+  await space.writeMany(numbers(24).map((at) => ['job', at % 12]));
+  t.is((await space.takeMany(['job', m.int])).length, 12);
+  await bed.spread('job');
+  t.deepEqual(await space.takeMany(['job', m.int]), []);
+});
+
+both('a wait from before a split removes the match that wakes it [5.32]', async (t, bed) => {
+  const { space, node } = bed;
+  await space.writeMany(numbers(12).map((key) => ['job', key]));
+  await using _worker = space.worker(['job', m.int], async ([, key], claim) => {
+    await claim.waitFor('item', ['item', key, m.int]);
+    return [['done', key]];
+  });
+  await space.readMany(['job', m.int], { states: ['delayed'], min: 12 });
+  await bed.spread();
+  await fill(space, 12);
+  await advanceUntil(node, space.readMany(['done', m.int], { min: 12 }));
+  t.is(await advanceUntil(node, space.count(items)), 0);
+});

@@ -1089,3 +1089,18 @@ test('the router asks for the map before it rejects a revision of an unknown chi
   t.deepEqual(answers, []);
   t.is(bench.looks.length, 1);
 });
+
+test('B1: a cancel in several partitions ends only after a second round [5.29]', (t) => {
+  const bench = new RouterBench();
+  const change = { kind: 'cancel', reason: '' } as const;
+  const all = { space: jobs, template: template(any, any), states: ['ready'] } as const;
+  const { answers } = bench.call({ kind: 'change-jobs', ...all, change, waitMs: 1_000 });
+  for (const round of ['first', 'last']) {
+    t.deepEqual(answers, []);
+    const sent = bench.sent();
+    t.like(sent[0], { message: { round } });
+    for (const { to, message } of sent)
+      bench.reply(message as { call: number }, to, { kind: 'done' });
+  }
+  t.like(answers, [{ kind: 'counted' }]);
+});

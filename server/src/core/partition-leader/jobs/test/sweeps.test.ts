@@ -1,5 +1,6 @@
 import test from 'ava';
-import type { SessionId, TupleId } from '../../../../base/ids.ts';
+import type { PartitionId, SessionId, TupleId } from '../../../../base/ids.ts';
+import type { SweepRound } from '../../../../schema/gen/coordination.ts';
 import { namesTupleState, type TupleState } from '../../../../schema/gen/results.ts';
 import { stateNumbers } from '../../../partition/store/rows.ts';
 import { totalOf } from '../../../partition/store/tuple-store.ts';
@@ -39,7 +40,11 @@ function claim(group: TestingPartition, session: SessionId, number: number): voi
   group.receive(1, take(group, operation(session, number), all, { query: asked }));
 }
 
-function cancelJobs(group: TestingPartition, states: readonly TupleState[]): void {
+function cancelJobs(
+  group: TestingPartition,
+  states: readonly TupleState[],
+  round: SweepRound = 'only',
+): void {
   const bits = states.reduce((sum, state) => sum | (1 << stateNumbers[state]), 0);
   const selection = {
     space: testSpace,
@@ -50,7 +55,7 @@ function cancelJobs(group: TestingPartition, states: readonly TupleState[]): voi
     states: bits,
   };
   const change = { kind: 'cancel', reason: 'no' } as const;
-  group.receive(2, { kind: 'sweep', call: 20, selection, change, round: 'only' });
+  group.receive(2, { kind: 'sweep', call: 20, selection, change, round });
 }
 
 /** Applies one entry in each turn until the sweep is answered. Returns how many tuples are left then. */
@@ -118,4 +123,16 @@ test('a cancel also waits for a new job that its last entry did not reach [5.29]
   group.leader?.flush();
   grow(group, (first + 1) as TupleId, 2);
   t.is(tuplesAtAnswer(group), 0);
+});
+
+test('B1: a first round waits until the results in the outbox have arrived [5.29]', (t) => {
+  const group = newGroup(1);
+  const to = 2 as PartitionId;
+  group.state.outbox.add(to, { space: testSpace, tuples: [newTuple('job', 1)] });
+  cancelJobs(group, namesTupleState, 'first');
+  group.settle();
+  t.deepEqual(group.take('done'), []);
+  group.receiveLeader({ kind: 'delivered', from: to, number: 1 });
+  group.settle();
+  t.is(group.take('done').length, 1);
 });

@@ -5,11 +5,13 @@ import { idIn, type LogIndex, type TupleId } from '../../../../base/ids.ts';
 import { toByteString } from '../../../../schema/fields.ts';
 import { storedOutcome } from '../../apply.ts';
 import { readNext } from '../../notify-listing.ts';
+import { SnapshotCut } from '../../snapshot/snapshot.ts';
 import { attemptOf, writing } from '../../test/testing-changes.ts';
 import {
   away,
   Driver,
   home,
+  loadState,
   op,
   other,
   resultIn,
@@ -113,4 +115,36 @@ test('a stream learns of a split after the older events, and before it lists tup
   } as const;
   t.is(readNext(parent.state, start, undefined, [9, 999]).kind, 'events');
   t.is(readNext(parent.state, start, listing, [9, 999]).kind, 'split');
+});
+
+test('a child inherits the waits for its tuples [6.17]', (t) => {
+  const parent = new Driver();
+  const template = toByteString(templateOf('signal').bytes);
+  const request = { kind: 'request', space: home, template, count: 1, bytesMax: 100 } as const;
+  deliver(parent, { wait: { ...request, job: foreignClaim } });
+  t.like([...split(parent).state.waits.all()], [{ job: foreignClaim }]);
+});
+
+test('a parent forwards the events of its named readers that belong to its child [6.17]', (t) => {
+  const parent = new Driver();
+  const options = { name: 'it', id: 1, owner: undefined, template: undefined, kinds: 2 };
+  const reader = {
+    kind: 'reader',
+    space: home,
+    bytesMax: 2 ** 20,
+    mapTimestampMs: parent.state.timestampMs,
+  } as const;
+  parent.do({ ...reader, change: { kind: 'create', options, slots: undefined } });
+  split(parent);
+  const written = { partition: parent.state.partition, tuples: [tuple('event', undefined, slot)] };
+  parent.do({ ...reader, change: { kind: 'advance', name: 'it', id: 1, through: 0, written } });
+  t.deepEqual(parent.ready(), []);
+  t.like(parent.state.outbox.to(child), [{ tuples: [{ slot }] }]);
+});
+
+test('a snapshot remembers which outbox messages have arrived [15.1]', (t) => {
+  const receiver = new Driver();
+  deliver(receiver, { tuples: [tuple('once')] });
+  const snapshot = new SnapshotCut(receiver.state).next(1e9) ?? new Uint8Array(0);
+  t.is(loadState([snapshot]).outbox.receivedFrom(elsewhere), 1);
 });

@@ -14,6 +14,7 @@ import type {
   ToLeader,
 } from '../../../../schema/gen/coordination.ts';
 import type { Result } from '../../../../schema/gen/results.ts';
+import type { Call } from '../../call.ts';
 import { takeCall } from '../../calls.ts';
 import type { Answer } from '../../request.ts';
 
@@ -398,4 +399,14 @@ test('C1: a rejected take has an unknown outcome if it was sent before [10.1]', 
     [first, second].map((caller) => caller.told()[0]),
     ['SESSION_BUSY', 'OUTCOME_UNKNOWN'],
   );
+});
+
+test('C3: a take is not rerouted while it accepts an offer [3.5]', (t) => {
+  const caller = unpinned();
+  const take: Call = caller.take;
+  t.false(take.moved?.(two, 1));
+  offer(caller, one, 1);
+  t.true(take.moved?.(two, 1));
+  receive(caller, one, { kind: 'result', result });
+  t.like(caller.answers, [{ kind: 'found' }]);
 });
