@@ -220,13 +220,16 @@ class Claim:
         self, reason: str, *, retry: bool = True, retry_in: Seconds | None = None
     ) -> None:
         """Puts the tuple back, and counts an error: see Failure."""
+        if self._postponed:
+            return await self.release()
         await self._confirm(
             self._end(fail=Failure(reason, retry=retry, retry_in=retry_in)._fields())
         )
 
     async def release(self, *, retry_in: Seconds | None = None) -> None:
         """Puts the tuple back without counting a failure."""
-        await self._confirm(self._end(release={"retry_in": duration_of(retry_in)}))
+        own = {"retry_in": duration_of(retry_in)}
+        await self._confirm(self._end(release=self._postponed.release if self._postponed else own))
 
     async def _wait(
         self, name: str, wait: dict[str, Any], timeout: Seconds | None, until: datetime | None

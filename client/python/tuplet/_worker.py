@@ -7,6 +7,7 @@ import contextvars
 import inspect
 import random
 import sys
+import threading
 from collections.abc import AsyncIterator, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
@@ -121,6 +122,8 @@ class Worker:
         try:
             return self._loop.run_in_executor(self._threads, *call)
         except RuntimeError as error:
+            if threading.main_thread().is_alive():
+                raise
             # Python starts no more work in a pool after the main thread has returned.
             log.error("the worker stops, because it cannot run its handler: %s", error)
             self.close()

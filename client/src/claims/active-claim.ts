@@ -404,6 +404,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   }
 
   fail(reason: string, options?: FailOptions): Promise<void> {
+    if (this.postponement !== undefined) return this.release();
     const action = (): SettleAction => {
       checkOptions(options, failChecks);
       if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
@@ -418,7 +419,11 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   release(options?: RetryOptions, details?: ClaimReleaseInit): Promise<void> {
     const action = (): SettleAction => {
       checkOptions(options, retryChecks);
-      return { kind: 'release', value: { ...details, retryIn: toDuration(options?.retryInMs) } };
+      const retryIn = toDuration(options?.retryInMs);
+      return {
+        kind: 'release',
+        value: { batchMax: this.postponement?.batchMax, ...details, retryIn },
+      };
     };
     return this.#endWith(methods.release, action, options);
   }

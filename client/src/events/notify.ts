@@ -92,7 +92,10 @@ const onlyPresent = [contract.EventKind.PRESENT];
 export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
   implements AsyncIterableIterator<TupleEvent<Tuple, Kind>>
 {
-  /** Resolves when the notification has started. Rejects if it ended before that. */
+  /**
+   * Resolves when the notification has started, or when its first event is `restarted`. Rejects if it ended before
+   * that.
+   */
   readonly ready: Promise<void>;
   readonly #host: NotifyHost;
   readonly #space: string;
@@ -229,7 +232,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
           if (failure.reason === 'CURSOR_COMPACTED' && this.#canRestart) {
             this.#from = { kind: 'all', value: {} };
             this.#seen.clear();
-            // All tuples come again, so nothing can be missed. The program may await `ready` before it reads.
+            // The program may await `ready` before it reads this event.
             this.#began();
             yield syncEvent('restarted');
             continue;

@@ -60,7 +60,7 @@ export function formatSize(bytes: number): string {
 
 /** An empty filter would select everything. It usually comes from an unset shell variable. */
 export function parseFilter(text: string): string {
-  if (text === '') throw new InvalidArgumentError('Expected a text that is not empty.');
+  if (text === '') throw new InvalidArgumentError('Expected a string that is not empty.');
   return text;
 }
 

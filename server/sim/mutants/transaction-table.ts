@@ -1,6 +1,6 @@
 /** Deliberate bugs in transactions, by their rules in docs/reference/protocol.md. See table.ts. */
 import { leader, partition } from './shop-table.ts';
-import type { Edit, Mutant } from './table.ts';
+import { type Edit, type Mutant, tested } from './table.ts';
 
 const commit = `${partition}/transactions/commit.js`;
 const effects = `${partition}/jobs/effects.js`;
@@ -144,10 +144,13 @@ export const transactionMutants: readonly Mutant[] = [
     ),
     test: `${leader}/transactions/test/transactions.test.js`,
   },
-  one(
-    'T11: a conflict leads to no hold',
-    `${leader}/context/holds.js`,
-    'isAhead(read) &&',
-    'false &&',
+  tested(
+    'server/dist/src/core/partition-leader/transactions/test/transactions.test.js',
+    one(
+      'T11: a conflict leads to no hold',
+      `${leader}/context/holds.js`,
+      'isAhead(read) &&',
+      'false &&',
+    ),
   ),
 ];

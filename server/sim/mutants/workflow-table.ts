@@ -58,7 +58,10 @@ export const workflowMutants: readonly Mutant[] = [
       'whenDelivered([], answer)',
     ),
   ),
-  one('a late job can be completed', life, 'deadlineOf(state, row) <= nowMs', 'false'),
+  tested(
+    'server/dist/test/contract/job-end.test.js',
+    one('a late job can be completed', life, 'deadlineOf(state, row) <= nowMs', 'false'),
+  ),
   one(
     'a take ignores the order of its alternatives',
     'proto/dist/src/template.js',

@@ -18,12 +18,22 @@ function writeJobs(space: Space, count: number): Promise<unknown> {
 
 test('a job with a step of its own runs alone, even if its handler catches errors [5.25]', async (t) => {
   const { node, space } = await startHouse(t);
-  await writeJobs(space, 3);
+  await writeJobs(space, 6);
   const handler: BatchHandler<Job> = (_, claims) =>
-    claims.map(async (claim) => [['done', await claim.step('send', () => 1).catch(() => 0)]]);
-  await using _worker = space.worker(job, handler, { batch: 3, batchWaitMs: 1_000, onFailure });
-  await advanceUntil(node, space.readMany(done, { min: 3 }));
-  t.is(await space.sum(done, 1), 3);
+    claims.map(async (claim) => {
+      try {
+        return [['done', await claim.step('send', () => 1)]];
+      } catch {
+        const way = claim.tuple[1] % 3;
+        if (way === 0) return [['done', 0]];
+        await (way === 1 ? claim.release() : claim.fail('not sent'));
+        return undefined;
+      }
+    });
+  const options = { batch: 6, batchWaitMs: 1_000, maxErrors: 1, onFailure };
+  await using _worker = space.worker(job, handler, options);
+  await advanceUntil(node, space.readMany(done, { min: 6 }));
+  t.is(await space.sum(done, 1), 6);
 });
 
 test('a batch begins when it is full or has waited, and each job has its own outcome [5.25]', async (t) => {

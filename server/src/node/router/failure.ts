@@ -114,6 +114,11 @@ export function inDoubt({ partition, reason, message }: LeaderRejection): Failur
   return { ...unknown, message: told };
 }
 
+/** A call to several partitions has failed in one, but may have taken effect in others. */
+export function partlyDone({ message }: Failure): Failure {
+  return { reason: 'OUTCOME_UNKNOWN', message: `the call has not finished; repeat it: ${message}` };
+}
+
 /** A leader rejected the call. It definitely had no effect. */
 export function rejectedBy({ partition, reason, message }: LeaderRejection): Failure {
   return { reason, message, partition };

@@ -23,7 +23,7 @@ import { messageBytes } from '../../core/partition-leader/context/message-bytes.
 import type { FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Call } from './call.ts';
 import { type CallMaker, makeCall } from './calls.ts';
-import { aborted, type Failure, isFailure, noLeader, noMapLeader } from './failure.ts';
+import { aborted, type Failure, isFailure, noLeader, noMapLeader, partlyDone } from './failure.ts';
 import type { Arranger } from './kinds/arrange-call.ts';
 import { MapLookupCall } from './kinds/map-lookup-call.ts';
 import { NodeSessions } from './kinds/node-sessions.ts';
@@ -543,7 +543,8 @@ export class Router {
     this.#closed = true;
     for (const number of this.#calls.numbers()) {
       const open = this.#calls.get(number);
-      if (open !== undefined) open.ending ??= closing;
+      if (open !== undefined)
+        open.ending ??= open.request.kind === 'change-jobs' ? partlyDone(closing) : closing;
       this.cancel(number);
     }
   }

@@ -346,6 +346,16 @@ test('reads that wait for confirmation end with the leadership, and do not retur
   t.is(runs, 1);
 });
 
+test('a leader that is cut off gives out no read index (L2)', (t) => {
+  const members = wordMembers(3);
+  const { group } = members.lead(1);
+  members.cut.add(1);
+  const indexes: unknown[] = [];
+  group.readIndex((index) => indexes.push(index));
+  members.tick(2 * electionTicksMax);
+  t.deepEqual(indexes, [undefined]);
+});
+
 test('a read that was not confirmed when the leadership ended gets no answer (L2)', (t) => {
   const members = wordMembers(3);
   const leader = members.lead(1);

@@ -87,6 +87,19 @@ test('a router reaches a leader on another node, and gets its answer', (t) => {
 
 const about = { call: 5, partition: p1, epoch: 3 as Term } as const;
 
+test('each router of a node gets only its own answers', (t) => {
+  const bench = new Bench();
+  const routers = [new FakeRouter(11), new FakeRouter(12)];
+  for (const router of routers) bench.a.mesh.partitions().attach(router);
+  bench.turns();
+  bench.b.host.attached.get(11)?.deliver([{ kind: 'done', ...about }]);
+  bench.turns();
+  t.deepEqual(
+    routers.map(({ delivered }) => delivered.length),
+    [1, 0],
+  );
+});
+
 /** The result of a take with a tuple of about this many bytes. */
 function taken(call: number, size: number): FromLeader {
   const tuples = [stored(1, call, encodeTuple(['x'.repeat(size)]))];

@@ -9,7 +9,14 @@ import type { Operation, SettledClaim, Settlement } from '../../../schema/gen/lo
 import type { Result } from '../../../schema/gen/results.ts';
 import { describeRejection, rejected } from '../../../schema/rejections.ts';
 import type { Call, CallPorts } from '../call.ts';
-import { claimLost, type Failure, identityReused, isFailure, rejectedBy } from '../failure.ts';
+import {
+  claimLost,
+  type Failure,
+  identityReused,
+  isFailure,
+  partlyDone,
+  rejectedBy,
+} from '../failure.ts';
 import type {
   Answer,
   CancelRequest,
@@ -144,7 +151,7 @@ function answerOfAll(request: ChangeRequest, outcomes: readonly PartOutcome[]): 
     isFailure(outcome) ? outcome : answerOf(request.kind, outcome, part.partition),
   );
   const failures = answers.filter(isFailure);
-  // The call has certainly failed only if it has in each partition.
+  // Report doubt if any partition may have acted.
   const failure = failures.find(({ reason }) => !errorRow(reason).definite) ?? failures[0];
   if (request.kind !== 'settle') {
     const found = answers.find((answer) => 'found' in answer && answer.found);
@@ -156,7 +163,7 @@ function answerOfAll(request: ChangeRequest, outcomes: readonly PartOutcome[]): 
     .reduce(bothSettled, undefined);
   if (settled === undefined || (failure !== undefined && settled.lost.length === items.length))
     return present(failure, 'a part must be settled or have failed');
-  if (failure !== undefined && settled.lost.length > 0) return inDoubtAfter(failure);
+  if (failure !== undefined && settled.lost.length > 0) return partlyDone(failure);
   return many
     ? settled
     : answerForOne(settled, present(items[0], 'there must be a claim').outcome.kind);
@@ -172,10 +179,6 @@ function bothSettled(one: Settled | undefined, other: Settled): Settled {
     lost,
     stopped: [...new Set([...(one.stopped ?? []), ...(other.stopped ?? [])])],
   };
-}
-
-function inDoubtAfter({ message }: Failure): Failure {
-  return { reason: 'OUTCOME_UNKNOWN', message: `only some claims were settled: ${message}` };
 }
 
 /**

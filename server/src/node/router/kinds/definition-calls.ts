@@ -13,7 +13,7 @@ import type {
 import type { Definition } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
-import { answerTooLarge, type Failure, invalid, isFailure } from '../failure.ts';
+import { answerTooLarge, type Failure, invalid, isFailure, partlyDone } from '../failure.ts';
 import type { Answer, DefineRequest, GetRequest } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
 import type { TransactionRead } from '../transactions/transaction-read.ts';
@@ -44,8 +44,7 @@ export class DefinitionsCall extends RepeatableCall {
   /** One partition decides, so two programs cannot each win in some partitions. */
   protected override end(answer: Answer): void {
     if (this.#isAccepted && isFailure(answer) && errorRow(answer.reason).retryable) {
-      const message = `only some partitions have the definition; repeat the call: ${answer.message}`;
-      super.end({ reason: 'OUTCOME_UNKNOWN', message });
+      super.end(partlyDone(answer));
       return;
     }
     if (isFailure(answer) || this.#found.size > 0 || this.#later.length === 0) {

@@ -2,7 +2,7 @@ import { errorRow, Fifo } from '@tuplet/proto';
 import type { Clock } from '../../../base/environment.ts';
 import type { CallId, SpaceId } from '../../../base/ids.ts';
 import type { Call } from '../call.ts';
-import { type Failure, isFailure } from '../failure.ts';
+import { type Failure, isFailure, partlyDone } from '../failure.ts';
 import type { Answer, Request, Success } from '../request.ts';
 import type { OwnTakePorts } from './sessionless-take.ts';
 
@@ -38,7 +38,7 @@ export function* untilFailure(procedure: Procedure): Calls {
     const failure = answers.filter(isFailure).find((each) => !isConflict(each));
     // Earlier steps may have had their effect, so only an error in the request is definite.
     if (failure !== undefined)
-      return errorRow(failure.reason).retryable ? unfinished(failure) : failure;
+      return errorRow(failure.reason).retryable ? partlyDone(failure) : failure;
     next = procedure.next(answers.map((each) => (isFailure(each) ? { kind: 'nothing' } : each)));
   }
   return next.value;
@@ -46,10 +46,6 @@ export function* untilFailure(procedure: Procedure): Calls {
 
 export function isConflict(answer: Answer): boolean {
   return isFailure(answer) && answer.reason === 'CONFLICT';
-}
-
-function unfinished({ message }: Failure): Failure {
-  return { reason: 'OUTCOME_UNKNOWN', message: `the call has not finished; repeat it: ${message}` };
 }
 
 const timeIsUp: Failure = {
@@ -141,7 +137,7 @@ export class ProcedureCall implements Call {
     this.#refusal ??= timeIsUp;
     for (const call of this.#calls) this.#ports.giveUp(call);
     this.#resume();
-    if (!this.#isOver) this.#end(unfinished(timeIsUp));
+    if (!this.#isOver) this.#end(partlyDone(timeIsUp));
   }
 
   abandon(): void {

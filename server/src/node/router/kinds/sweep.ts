@@ -1,8 +1,9 @@
 /** Cancels, stops or retries the matching jobs of some partitions, in one or two rounds (protocol B1). */
+import { errorRow } from '@tuplet/proto';
 import type { CallId, PartitionId, SpaceId } from '../../../base/ids.ts';
 import type { FromLeader, Sweep, SweepRound, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { CallPorts } from '../call.ts';
-import { type Failure, isFailure, outcomeUnknown } from '../failure.ts';
+import { type Failure, isFailure, outcomeUnknown, partlyDone } from '../failure.ts';
 import type { Answer } from '../request.ts';
 import { RepeatableCall } from './repeatable-call.ts';
 
@@ -68,7 +69,10 @@ export class SweepCall extends RepeatableCall {
 
   protected override end(answer: Answer): void {
     if (isFailure(answer)) this.abandon();
-    if (answer.kind !== 'counted') super.end(answer);
+    const mayHaveActed = this.#plan.partitions.length > 1 || this.#count > 0;
+    if (isFailure(answer) && mayHaveActed && errorRow(answer.reason).retryable)
+      super.end(errorRow(answer.reason).definite ? partlyDone(answer) : answer);
+    else if (answer.kind !== 'counted') super.end(answer);
     else if (this.#hasGap) this.ports.afterLayout(this.#layout, () => this.#beginAgain());
     else if (this.#round === 'first') this.#begin('last');
     else super.end(answer);

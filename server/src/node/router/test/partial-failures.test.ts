@@ -1,7 +1,7 @@
 /** A call to several partitions must not be reported as definitely failed if it may have acted in one. */
 import { fieldPaths, initialPartitionOf } from '@tuplet/proto';
 import test from 'ava';
-import { RouterBench, space } from '../../../../test/router/bench.ts';
+import { any, RouterBench, space, template } from '../../../../test/router/bench.ts';
 import {
   idIn,
   type LogIndex,
@@ -44,5 +44,19 @@ test('a definition is in doubt once its first partition has accepted it [10.5]',
   bench.lead(first.to === parent ? child : parent, undefined);
   bench.reply(first, first.to, { kind: 'definitions', definitions: [] });
   bench.clock.advance(30_000);
+  t.like(answers[0], { reason: 'OUTCOME_UNKNOWN' });
+});
+
+test('a cancel by template is in doubt if one of its partitions rejects it [10.5]', (t) => {
+  const bench = splitBench();
+  const all = { space: jobs, template: template('account', any), states: ['ready'] } as const;
+  const change = { kind: 'cancel', reason: '' } as const;
+  const { answers } = bench.call({ kind: 'change-jobs', ...all, change, waitMs: 1_000 });
+  const [first] = bench.sent();
+  bench.reply(first?.message as { call: number }, child, {
+    kind: 'rejected',
+    reason: 'WAITERS_EXHAUSTED',
+    message: 'busy',
+  });
   t.like(answers[0], { reason: 'OUTCOME_UNKNOWN' });
 });

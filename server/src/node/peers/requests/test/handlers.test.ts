@@ -47,3 +47,17 @@ test('slow reports of waiting calls each get their own turn', (t) => {
   clock.turn();
   t.is(answers.length, 2);
 });
+
+test('a stream of another node learns that its next events are gone [8.9]', (t) => {
+  const driver = new Driver({ eventBytesMax: 1 });
+  for (const text of ['first', 'second', 'third']) driver.write(text);
+  const { state } = driver;
+  const host = { hasReplica: () => true, stateOfPartition: () => state };
+  const options = { clock: new HandClock(), host, ages: { keepsUp: () => true } };
+  const handlers = peerHandlers(options as unknown as PeerHandlersOptions);
+  const after = { revision: 0 as LogIndex, position: 0 };
+  const request = { partition: state.partition, after, bytesMax: 1_000, listing: undefined };
+  const answers: unknown[] = [];
+  handlers['read-events']({ kind: 'read-events', ...request }, (answer) => answers.push(answer));
+  t.like(answers, [{ outcome: { kind: 'compacted' } }]);
+});

@@ -324,7 +324,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** Puts the tuple back, and counts an error. A {@link Failure} sets how it is retried. */
   public void fail(Throwable error) {
-    end(Settlement.newBuilder().setFail(Failure.encode(error)));
+    if (steps.postponed != null) release();
+    else end(Settlement.newBuilder().setFail(Failure.encode(error)));
   }
 
   /** Puts the tuple back without counting an error. */
@@ -336,7 +337,9 @@ public final class Claim<T extends Record> implements AutoCloseable {
   public void release(Duration pause) {
     var release = ClaimRelease.newBuilder();
     if (!pause.isZero()) release.setRetryIn(Values.duration(pause));
-    end(Settlement.newBuilder().setRelease(release));
+    // A job that must run alone does so even if its handler has caught that signal.
+    if (steps.postponed != null) end(Settlement.newBuilder().setRelease(steps.postponed.release));
+    else end(Settlement.newBuilder().setRelease(release));
   }
 
   /**
