@@ -684,6 +684,8 @@ export class PeerTransport implements Peers {
     if (node === peer) return true;
     // The local map may be outdated. Drop the message; it will be resent.
     if (node === undefined) return false;
+    // A split that was rejected frees its child's number for a split on other nodes.
+    if (this.#parts?.host.map.cluster.pendingChange?.child === group) return false;
     this.#options.onWarning(
       `dropped a message from node ${peer}: the sender, replica ${from} of group ${group}, is not on that node`,
     );

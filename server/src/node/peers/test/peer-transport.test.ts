@@ -351,6 +351,14 @@ test('messages of a replica are accepted only from the node that has it', (t) =>
   );
 });
 
+test('an outdated guess about the child of a pending split is no reason for a warning', (t) => {
+  const bench = new Bench();
+  Object.assign(bench.b.host.map.cluster, { pendingChange: { child: 4 } });
+  bench.a.mesh.send(4 as GroupId, new Message(MessageKind.append, 3, 2, 7));
+  bench.turns();
+  t.deepEqual([bench.b.host.raft, bench.b.warnings], [[], []]);
+});
+
 test('nodes exchange their client addresses when a link comes up and when an address changes', (t) => {
   const bench = new Bench();
   bench.a.mesh.advertise('a:7447');
