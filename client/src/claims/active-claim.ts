@@ -420,10 +420,9 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     const action = (): SettleAction => {
       checkOptions(options, retryChecks);
       const retryIn = toDuration(options?.retryInMs);
-      return {
-        kind: 'release',
-        value: { batchMax: this.postponement?.batchMax, ...details, retryIn },
-      };
+      // A stopped job will not run its step, so it need not run alone.
+      const batchMax = this.#interruption ? undefined : this.postponement?.batchMax;
+      return { kind: 'release', value: { batchMax, ...details, retryIn } };
     };
     return this.#endWith(methods.release, action, options);
   }

@@ -58,12 +58,6 @@ export function formatSize(bytes: number): string {
   return `${value < 9.95 && units[0] !== 'B' ? value.toFixed(1) : Math.round(value)} ${units[0]}`;
 }
 
-/** An empty filter would select everything. It usually comes from an unset shell variable. */
-export function parseFilter(text: string): string {
-  if (text === '') throw new InvalidArgumentError('Expected a string that is not empty.');
-  return text;
-}
-
 /** Creates a parser for whole numbers within these limits. */
 export function parseCount(
   least: number,

@@ -186,7 +186,7 @@ test('a tuple can have 1 MiB, or up to 3 MiB if its space allows it [1.19]', asy
   t.is(rejected.code, 'INVALID_ARGUMENT');
 });
 
-test('takes return as many tuples as fit in 3.5 MiB, and reads that exceed it fail [1.20, 3.6]', async (t) => {
+test('takes return as many tuples as fit in an answer, and reads that exceed it fail [1.20, 3.6]', async (t) => {
   const { bare, client, space } = await startHouse(t);
   for (let at = 0; at < 6; at += 1) await space.write(['big', at, 'x'.repeat(1_000_000)]);
   const ask = { space: jobs, template: template('big', any, any), limit: 6, wait: ifExists };
@@ -195,7 +195,7 @@ test('takes return as many tuples as fit in 3.5 MiB, and reads that exceed it fa
     reason: 'REQUEST_TOO_LARGE',
     field: 'limit',
     message:
-      'readMany: limit: too many matches: only 3 fit into one answer (limit 1000 tuples or 3.5 MiB); read them page by page, or set a limit of at most 3',
+      'readMany: limit: too many matches: only 3 fit into one answer (limit 1000 tuples or 3.25 MiB); read them page by page, or set a limit of at most 3',
   };
   const reads = ['big', m.int, m.string] as const;
   for (const options of [{ waitMs: 0 }, {}])

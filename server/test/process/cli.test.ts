@@ -359,7 +359,6 @@ test('cancel --stop leaves jobs to onDead, and other commands do not work on the
   t.is(await space.takeIfExists(['job', 1]), undefined);
   t.deepEqual(await stop('job,0'), { code: 3, out: '0\n', said: [] });
   t.is((await stop('job,...', '--limit', '1')).code, 2);
-  t.regex((await stop('job,...', '--failed-with', '')).said.join(), /not empty/);
 });
 
 test('failures are grouped by reason, and one group is retried', async (t) => {

@@ -19,7 +19,7 @@ import {
   withClient,
 } from '../client-command.ts';
 import { defined } from '../defined.ts';
-import { formatAge, parseCount, parseFilter, parseNames, parseTime } from '../duration.ts';
+import { formatAge, parseCount, parseNames, parseTime } from '../duration.ts';
 import { exitCodes, UsageError } from '../exit.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
 import { LanguageError, parseTuple } from '../language/language.ts';
@@ -57,11 +57,7 @@ export function addHistory(program: Command): void {
     .option('--until <time>', 'ended before this time', parseTime)
     .option('--outcomes <list>', `any of ${jobOutcomes.join(', ')}`, parseNames(jobOutcomes))
     .option('--containing <value>', 'with this value in any field, list or record', valuesFor)
-    .option(
-      '--reason <text>',
-      'with this text in the reason of a failure or a cancellation',
-      parseFilter,
-    )
+    .option('--reason <text>', 'with this text in the reason of a failure or a cancellation')
     .option('--id <id>', 'only the tuple with this id', parseCount(1))
     .option('--limit <count>', `at most this many (default: ${tableMax}; JSON: all)`, parseCount(1))
     .option('--remove', 'remove all these jobs from the history, instead of showing them')

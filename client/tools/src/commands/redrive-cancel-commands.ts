@@ -9,7 +9,7 @@ import {
   type Session,
 } from '../client-command.ts';
 import { defined } from '../defined.ts';
-import { parseCount, parseDuration, parseFilter, parseTime } from '../duration.ts';
+import { parseCount, parseDuration, parseTime } from '../duration.ts';
 import { exitCodes, UsageError } from '../exit.ts';
 import { testOf } from '../jobs/failures.ts';
 import { changeEach, readAll, type Version } from '../jobs/find.ts';
@@ -80,11 +80,7 @@ ${examples(
 
 function changeCommand(program: Command, action: Action, description: string): Command {
   return clientCommand(program, `${action} <template>`, description, { hasSpace: true })
-    .option(
-      '--failed-with <text>',
-      'only those whose last failure has this text in its reason',
-      parseFilter,
-    )
+    .option('--failed-with <text>', 'only those whose last failure has this text in its reason')
     .option(
       '--since <time>',
       'only those that have failed since this time: today, 12h or 2026-03-01T09:00',

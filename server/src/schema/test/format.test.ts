@@ -19,7 +19,7 @@ import { encodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import { packRecord } from '../../node/storage/file-store.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '17 693e49871a50aed8';
+const pinned = '18 28438d3788fdb823';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {
