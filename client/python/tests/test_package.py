@@ -27,7 +27,7 @@ def test_a_copy_installs_without_the_repository(source, tmp_path):
     assert run("-c", program, cwd=target) == f"{target}/tuplet/__init__.py DEADLINE_EXCEEDED\n"
     version = json.loads((CHECKOUT / "client/package.json").read_text())["version"]
     # PEP 440 spells a development version in its own way.
-    version = version.replace("-dev", ".dev0")
+    version = version.replace("-dev", ".dev0").replace("-rc.", "rc")
     assert (target / f"tuplet-{version}.dist-info").exists()
 
 

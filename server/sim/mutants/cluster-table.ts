@@ -263,6 +263,6 @@ export const clusterMutants: readonly Mutant[] = [
       find: 'if (number === undefined || !router.waits(number))',
       replace: 'if (true)',
     },
-    { file: router, find: 'open.ending ??= closing;', replace: 'void open.ending;' },
+    { file: router, find: 'open.ending ??= open.request', replace: 'void open.request' },
   ),
 ];

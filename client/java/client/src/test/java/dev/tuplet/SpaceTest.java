@@ -58,7 +58,7 @@ class SpaceTest extends ServerTestBase {
         "CONNECTION_LOST",
         () -> TupletClient.builder().url("tuplet://127.0.0.1:1").timeout(SHORT).connect());
     invalid(
-        "with a token",
+        "token without TLS",
         () -> TupletClient.builder().url("tuplet://example.com").token("secret").connect());
     invalid(
         "with certificates",
