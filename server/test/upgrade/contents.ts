@@ -4,6 +4,8 @@ import { inspect } from 'node:util';
 import { type Client, Float, metaOf, Timestamp, type TupleState, t } from '@tuplet/client';
 
 const hourMs = 3_600_000;
+/** The saved folder is opened for years, and its delayed job must not become ready. */
+const twentyYearsMs = 20 * 365 * 24 * hourMs;
 const tupleCount = 40;
 /** A tuple with each kind of value. */
 const everyKind = [
@@ -30,7 +32,7 @@ export async function fill(client: Client): Promise<void> {
   await orders.take(['order', 2, 'new']);
   const jobs = client.space('jobs');
   await jobs.write(['job', 'waiting']);
-  await jobs.write(['job', 'delayed'], { delayMs: hourMs });
+  await jobs.write(['job', 'delayed'], { delayMs: twentyYearsMs });
   await jobs.write(['job', 'dead']);
   await (await jobs.claim(['job', 'dead'])).fail('out of paper');
   await jobs.write(['job', 'done']);
