@@ -426,7 +426,7 @@ export class Space {
     return this.#aggregate('sum', template, field, options) as Promise<number | bigint>;
   }
 
-  /** The lowest value of a field in the tuples that `count` would count. Ignores null. Undefined if there is no value. */
+  /** The lowest value of a field among the matches, as for `count`. Ignores null. Undefined if there is no value. */
   min(template: Template, field: Field, options?: SelectOptions): Promise<Value | undefined> {
     return this.#aggregate('min', template, field, options);
   }

@@ -90,7 +90,7 @@ test('a formal matches its kind, and number matches ints and floats [2.1]', asyn
   t.deepEqual(await finds(m.record({})), [16, 17]);
 });
 
-test('an actual value matches an equal value, and null is no wildcard [2.1, 1.2]', async (t) => {
+test('an actual value matches an equal value, and null is not a wildcard [2.1, 1.2]', async (t) => {
   const finds = await finder(t);
   const equal: [Writable, number[]][] = [
     [null, [0]],

@@ -351,7 +351,7 @@ test('messages of a replica are accepted only from the node that has it', (t) =>
   );
 });
 
-test('an outdated guess about the child of a pending split is no reason for a warning', (t) => {
+test('an outdated guess about the child of a pending split causes no warning', (t) => {
   const bench = new Bench();
   Object.assign(bench.b.host.map.cluster, { pendingChange: { child: 4 } });
   bench.a.mesh.send(4 as GroupId, new Message(MessageKind.append, 3, 2, 7));
