@@ -84,7 +84,9 @@ export interface ConnectOptions extends SecurityOptions {
   /**
    * Called with the ids of tuples that your program has taken but that other clients may get as
    * well. This happens if the process is suspended or cut off for a whole session lease just after
-   * a take: the session then expires before a server has confirmed the receipt. Must not throw.
+   * a take: the session then expires before a server has confirmed the receipt. The call comes when
+   * the client reaches a server again or is closed, so another client may have the tuples by then.
+   * Must not throw.
    */
   readonly onUnconfirmed?: (tupleIds: readonly number[]) => void;
   /**

@@ -10,6 +10,7 @@ import { Prng } from '../test/prng.ts';
 import { call, type Ended, endedBy } from './calls.ts';
 import { HandOuts } from './hand-outs.ts';
 import { fileEnvironment, Journal } from './journal.ts';
+import { watchLapses } from './lapses.ts';
 import { type ClientSettings, type Order, report, tell } from './messages.ts';
 import { TortureWorker } from './worker.ts';
 
@@ -174,6 +175,7 @@ const unexpected = new Set(['INTERNAL', 'ANSWER_UNREADABLE', 'UNKNOWN', 'DATA_LO
 export async function runClient(settings: ClientSettings): Promise<void> {
   const journal = new Journal(fileEnvironment(settings.path), settings.name, settings.ordinal);
   journal.startTicking();
+  watchLapses(() => journal.recorder.fault('lapse', { process: settings.name }));
   let torture: TortureClient | undefined;
   const { sessionLeaseMs, name } = settings;
   const onUnconfirmed = (tupleIds: readonly number[]): void => torture?.unconfirmed(tupleIds);

@@ -114,6 +114,24 @@ test('a tuple that a living client received fails if it is handed out again afte
   t.deepEqual(round.complaints(), ['hand-over']);
 });
 
+test('a client that is cut off may report late, but keeps its tuple until its lease lapses', (t) => {
+  const complaints = (steps: readonly ('lapse' | 'again' | 'report')[]): readonly string[] => {
+    const round = new Round();
+    const found = round.write('1');
+    round.take('c1', found, 1_001);
+    for (const step of steps) {
+      round.timeMs += 1;
+      if (step === 'lapse') round.recorder.fault('lapse', { process: 'c1' });
+      if (step === 'again') round.again('c2', found, 2_001);
+      if (step === 'report') round.recorder.end('c1', 'lost', 1_001);
+    }
+    return round.complaints();
+  };
+  t.deepEqual(complaints(['lapse', 'again', 'report']), []);
+  t.deepEqual(complaints(['again', 'lapse', 'report']), ['hand-over']);
+  t.deepEqual(complaints(['lapse', 'again']), ['hand-over']);
+});
+
 test('a client that receives a tuple in an ended session fails', (t) => {
   const round = new Round();
   const found = round.write('1');

@@ -14,7 +14,7 @@ export function sessionEndOf(history: History, operation: Operation): number {
 
 /**
  * The earliest time when a receiver's session may have been over if it ended at `end`. Includes the
- * pause that led to its end.
+ * pause or the lapse of a lease that led to its end.
  */
 export function mayHaveEnded(
   history: History,
@@ -22,14 +22,14 @@ export function mayHaveEnded(
   end: number = sessionEndOf(history, receiver),
 ): number {
   if (end === Number.POSITIVE_INFINITY) return end;
-  const pause = history.faults.find(
+  const cause = history.faults.find(
     (fault) =>
-      fault.fault === 'pause' &&
+      (fault.fault === 'pause' || fault.fault === 'lapse') &&
       fault.process === receiver.process &&
       fault.time <= end &&
       fault.time >= receiver.completed,
   );
-  return Math.min(end, pause?.time ?? end);
+  return Math.min(end, cause?.time ?? end);
 }
 
 /** When an operation had its tuples. Without a session: when they were sent to its connection. */
