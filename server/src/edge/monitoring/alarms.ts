@@ -207,7 +207,7 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
   // The leader of the cluster map raises it.
   CANNOT_SPLIT: {
     poll: () => undefined,
-    fix: 'follow the advice in the message',
+    fix: 'see "Find out why more nodes do not help" in docs/guides/scale.md',
   },
   // The message is the same on all nodes, so that the status of the cluster shows it once.
   CPU_STARVED: {

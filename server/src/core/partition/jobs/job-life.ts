@@ -470,7 +470,11 @@ export function beginWait(state: JobParts, row: Row, requested: Wait): void {
   const job = unclaimed(state.jobs.of(row));
   const { failures } = noJob;
   const begun = withRevision(wait, state.revision);
-  state.jobs.set(row, { ...job, failures, wait: begun, redrivenWait: undefined, isResuming: true });
+  // A5: a wait that has searched nowhere begins again, and must then keep its timeout.
+  const isRepeated =
+    isSpread && wait.partitions.length === 0 && job.redrivenWait?.name === wait.name;
+  const redrivenWait = isRepeated ? job.redrivenWait : undefined;
+  state.jobs.set(row, { ...job, failures, wait: begun, redrivenWait, isResuming: true });
   delayUntil(state, row, dueMsOf(wait, job, state.timestampMs));
   state.eventLog.add('returned', state, row);
   const key = { tuple: state.tuples.idOf(row), revision: state.revision };

@@ -1,6 +1,6 @@
 /** Sets a definition, and first merges its tag if the definition needs that (semantics 6.19). */
 import { notMerged } from '../../../core/partition-leader/grid/define-calls.ts';
-import { isFailure } from '../failure.ts';
+import { isFailure, partlyDone } from '../failure.ts';
 import { type Calls, perform } from '../kinds/procedure.ts';
 import type { Answer, DefineRequest } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
@@ -21,6 +21,8 @@ export function* define({ record }: RoutedSpace, request: DefineRequest, spreads
         return answer;
     answer = yield* perform(step);
   }
+  // A split restarts the step, which then forgets that some partitions already have the definition.
+  if (isFailure(answer) && answer.reason === 'NO_LEADER') return partlyDone(answer);
   const [tag = null] = definition.tags;
   if (spreads && !isFailure(answer) && definition.key.length > 0)
     yield* perform({ kind: 'arrange', space, tag, layout: 'spread' });

@@ -60,3 +60,15 @@ test('a cancel by template is in doubt if one of its partitions rejects it [10.5
   });
   t.like(answers[0], { reason: 'OUTCOME_UNKNOWN' });
 });
+
+test('a definition stays in doubt if a split restarts its call [10.5]', (t) => {
+  const bench = splitBench();
+  const definition = { tags: ['account'], key, version: 2 } as Partial<Definition> as Definition;
+  const { answers } = bench.call({ kind: 'define', space: jobs, definition, canChange: true });
+  const first = bench.one('definitions');
+  bench.reply(first, first.to, { kind: 'definitions', definitions: [] });
+  const second = bench.one('definitions');
+  bench.reply(second, second.to, { kind: 'moved', layout: 2 });
+  bench.clock.advance(30_000);
+  t.like(answers[0], { reason: 'OUTCOME_UNKNOWN' });
+});
