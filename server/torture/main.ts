@@ -11,6 +11,7 @@ import { runDamages } from './damage.ts';
 import { buildNextVersion } from './next-version.ts';
 import { failuresOf, failureText, RoundTotals, roundLine } from './report.ts';
 import { runRound } from './round.ts';
+import { runSoak } from './soak/soak.ts';
 import { runSpikes } from './spikes.ts';
 import { runSplits } from './splits.ts';
 
@@ -33,6 +34,7 @@ Examples:
   $ npm run torture -- --damage 200             # three nodes repair their files by themselves
   $ npm run torture -- --splits 20              # partitions split and merge while nodes are killed
   $ npm run torture -- --spikes 20              # each spike splits its queue, and no partition stays
+  $ npm run torture -- --soak 120               # two hours of mixed load and faults show leaks
   $ npm run torture -- --upgrade --nodes 3 --clients 3`;
 
 interface Options {
@@ -48,6 +50,7 @@ interface Options {
   readonly damage?: number;
   readonly splits?: number;
   readonly spikes?: number;
+  readonly soak?: number;
 }
 
 function atLeast(least: number): (text: string) => number {
@@ -74,6 +77,10 @@ async function torture(options: Options): Promise<void> {
   if (options.spikes !== undefined) {
     const problems = await runSpikes(options.spikes, base);
     return tell(problems, 'the cluster has grown and shrunk with its load', options, base);
+  }
+  if (options.soak !== undefined) {
+    const problems = await runSoak(options.soak, options.seed, base);
+    return tell(problems, 'nothing is lost or doubled, and memory has not grown', options, base);
   }
   if (options.splits !== undefined) {
     const problems = await runSplits(options.splits, options.seed, base);
@@ -142,6 +149,11 @@ await new Command('torture')
     atLeast(1),
   )
   .option('--spikes <count>', 'instead of rounds: overload one queue after the other', atLeast(1))
+  .option(
+    '--soak <minutes>',
+    'instead of rounds: a long mixed load with faults, splits and merges; memory must not grow',
+    atLeast(5),
+  )
   .option('--keep', 'also keep data and histories of successful rounds')
   .addHelpText('after', examples)
   .action(torture)
