@@ -35,7 +35,8 @@ export function readGroupMethod(): AdminMethods<'readGroup'>['readGroup'] {
     reads += 1;
     try {
       const { group, snapshot } = request as typeof request & { readonly group: GroupId };
-      if (group !== 0 && !view.groups.includes(group as PartitionId)) {
+      // A snapshot keeps its partitions, even if they have since merged and left the map.
+      if (group !== 0 && snapshot === 0 && !view.groups.includes(group as PartitionId)) {
         const message = `must be 0 (the cluster map) or one of ${groupsText(view.groups)}, got ${group}`;
         throw new RejectedError(invalid('REQUEST_INVALID', 'group', message));
       }

@@ -7,6 +7,7 @@ import { failureOf } from '../../../../test/gateway/client.ts';
 import type { ClusterView } from '../../../core/cluster/cluster-view.ts';
 import { SnapshotDamaged } from '../../../node/storage/damage.ts';
 import { type AdminPorts, adminHandlers } from '../admin/admin.ts';
+import { readGroupMethod } from '../read-group.ts';
 
 test('a reader that finds a damaged snapshot has to retry', async (t) => {
   const request = Buffer.from(contract.ReadGroupRequest.encode({ group: 1 }));
@@ -31,4 +32,21 @@ test('a reader that finds a damaged snapshot has to retry', async (t) => {
   const { reason = 'INTERNAL', message } = failureOf(await ended);
   t.true(errorRow(reason).retryable, reason);
   t.regex(message, /is damaged; the node is repairing it/);
+});
+
+test('a backup can read a partition that has merged since its snapshot', async (t) => {
+  const ports: Partial<AdminPorts> = {
+    async stateOf() {
+      return (async function* () {
+        yield new Uint8Array(10);
+      })();
+    },
+    view: { groups: [1] } as unknown as ClusterView,
+  };
+  const read = (snapshot: number) =>
+    readGroupMethod()({ group: 2, snapshot }, ports as AdminPorts, undefined as never)
+      [Symbol.asyncIterator]()
+      .next();
+  t.deepEqual((await read(7)).value, { chunk: new Uint8Array(10) });
+  await t.throwsAsync(read(0), { message: /got 2/ });
 });
