@@ -95,6 +95,11 @@ class Copy {
     const rare = rareSeeds.get(key) ?? [];
     rareSeeds.set(key, rare);
     const known = earlier.get(rowStart(mutant));
+    // The search has failed before, and takes much longer than the tests.
+    if (this.#options.tests && known?.seed === 0) {
+      const tested = await failTests(this.folder, testsBeside(mutant));
+      if (tested.outcome === 'killed') return tested;
+    }
     for (const seed of new Set([...(known?.seed ? [known.seed] : []), ...rare.slice(-3)])) {
       const again = await this.#hunt({ world, seed, seeds: 1, profile });
       if (again.outcome === 'killed') return again;
