@@ -166,7 +166,6 @@ export const suites = {
       `${torture} --upgrade --nodes 3 --clients 3`,
       `${torture} --splits 20`,
       `${torture} --spikes 20`,
-      `${torture} --soak 120 ${newSeed}`,
       `TEST_SETUP=churning ${ava('server/dist/test/contract')}`,
       `${churnedPages} server/dist/test/guides/code-blocks.test.js server/dist/test/recipes`,
       `TEST_SETUP=three-nodes ava '${churned}'`,

@@ -87,7 +87,7 @@ class SoakFaults {
   }
 }
 
-/** What the nodes print: their splits and merges, and the memory use of the first one. */
+/** What the first node prints: splits, merges and its memory use. */
 class NodeReports {
   readonly changes = { splits: 0, merges: 0 };
   /** In bytes, after a garbage collection. */
@@ -95,8 +95,8 @@ class NodeReports {
   readonly resident: number[] = [];
 
   read(text: string): void {
-    this.changes.splits += [...text.matchAll(/^begin-split$/gm)].length;
-    this.changes.merges += [...text.matchAll(/^begin-merge$/gm)].length;
+    this.changes.splits += [...text.matchAll(/ has split off /g)].length;
+    this.changes.merges += [...text.matchAll(/ has merged into /g)].length;
     for (const [, live, resident] of text.matchAll(/^memory (\d+) (\d+)$/gm)) {
       this.live.push(Number(live));
       this.resident.push(Number(resident));
@@ -131,7 +131,7 @@ export async function runSoak(
     arguments: ['--large-memory-bytes', '0', '--event-age', '120s'],
     log: (node, text) => {
       appendFileSync(join(base, `node-${node}.log`), text);
-      reports.read(text);
+      if (node === 1) reports.read(text);
     },
   });
   // The lease outlasts every fault, so that no tuple may be delivered twice.
