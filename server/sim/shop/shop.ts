@@ -269,7 +269,7 @@ export class Shop {
     const byMs = this.#random.pick([-1, 1]) * this.#random.between(1, 500);
     const toMs = led.clockMs + byMs;
     // The check below could not tell whether the entry was applied.
-    if (requests.ledSinceMs === toMs) return;
+    if (requests.jumpedAtMs === toMs) return;
     const delayed = () =>
       this.#recent
         .map((id) => tuples.rowOf(id))
@@ -280,7 +280,7 @@ export class Shop {
     led.host.setClock(led.partition, byMs);
     await this.#client.pause(200);
     // Only this entry sets that time.
-    if (requests.ledSinceMs !== toMs) return;
+    if (requests.jumpedAtMs !== toMs) return;
     for (const { id, revision, deliveries, writtenAtMs, job } of delayed()) {
       const oldMs = before.find((each) => each.id === id && each.revision === revision)?.job?.dueMs;
       if (oldMs === undefined) continue;

@@ -507,7 +507,6 @@ function handOver(
 }
 
 function applyLead(state: PartitionParts, { lost }: LeadCommand): Outcome {
-  state.requests.ledSinceMs = state.timestampMs;
   state.preparation = undefined;
   state.lostTuples += removeLost(state, lost?.tuples ?? []);
   return { kind: 'done' };

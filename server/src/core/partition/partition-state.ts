@@ -242,6 +242,7 @@ export class PartitionState implements PartitionParts {
     this.level = entry.level;
     this.finished.beginEntry();
     postponeDeadlines(this, lastMs);
+    if (entry.command.kind === 'lead') this.requests.noticeLeader(lastMs, this.timestampMs);
     const outcome = applyCommand(this, this.#unlessSkipped(entry.command));
     this.sessions.endEntry(this.timestampMs);
     this.requests.endEntry(this.timestampMs);

@@ -17,6 +17,6 @@ export function setClock(
   state.sessions.moveTimes(moved);
   state.finished.moveTimes(moved, nowMs < oldMs ? nowMs : 0);
   state.eventLog.cutFuture(nowMs);
-  state.requests.ledSinceMs = nowMs;
+  state.requests.jumpedAtMs = nowMs;
   state.timestampMs = nowMs;
 }

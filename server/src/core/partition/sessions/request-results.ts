@@ -24,6 +24,9 @@ type RequestResultLimits = Pick<
   'requestResultMs' | 'requestResultBytesMax' | 'requestResultYoungMs'
 >;
 
+/** A new leader's clock has jumped if it skips this share of a result's lifetime. An election alone takes less. */
+const jumpShare = 1 / 10;
+
 /** How much more memory young results can use. */
 const youngFactor = 4;
 
@@ -56,11 +59,10 @@ export class RequestResults {
   readonly #writer = new Writer();
   #bytes = 0;
   /**
-   * The timestamp with which the present leader began. 0: unknown. The clock of a single
-   * node can jump there (semantics 4.24), so until the leader has served for long enough, no result is too
-   * old.
+   * The timestamp to which the clock last jumped. 0: never. Clients may not have been able to retry yet, so no result
+   * is too old until `requestResultMs` after it.
    */
-  ledSinceMs: TimestampMs | 0 = 0;
+  jumpedAtMs: TimestampMs | 0 = 0;
 
   constructor(limits: RequestResultLimits) {
     this.#limits = limits;
@@ -81,7 +83,7 @@ export class RequestResults {
    */
   get forgetMs(): number {
     const { requestResultMs } = this.#limits;
-    return Math.max(this.#oldest.nextMs + 2 * requestResultMs, this.ledSinceMs + requestResultMs);
+    return Math.max(this.#oldest.nextMs + 2 * requestResultMs, this.jumpedAtMs + requestResultMs);
   }
 
   /** Memory used, in bytes. */
@@ -113,6 +115,15 @@ export class RequestResults {
   }
 
   /**
+   * Call it with the timestamps before and of a leader's first entry. The clock jumps there after an outage, or if
+   * wall clocks are wrong (semantics 4.24).
+   */
+  noticeLeader(lastMs: number, timestampMs: TimestampMs): void {
+    if (timestampMs - lastMs >= jumpShare * this.#limits.requestResultMs)
+      this.jumpedAtMs = timestampMs;
+  }
+
+  /**
    * Call it after an entry was applied. If the results are too large, removes the oldest ones of the
    * largest share, so that no user shortens the memory of others. Also removes some of those that
    * are too old.
@@ -127,7 +138,7 @@ export class RequestResults {
       if (canStay && this.#bytes <= requestResultBytesMax * youngFactor) break;
       this.#cutFirst(key);
     }
-    if (timestampMs - this.ledSinceMs < requestResultMs) return;
+    if (timestampMs - this.jumpedAtMs < requestResultMs) return;
     for (let each = 0; each < forgottenMax; each += 1) {
       const key = this.#oldest.takeDue(timestampMs - requestResultMs);
       if (key === undefined) return;

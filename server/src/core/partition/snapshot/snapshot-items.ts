@@ -188,7 +188,7 @@ export function writeHeader(
     tuples: state.tuples.count,
     ...state.outbox.numbers(),
     ...(state.level < level && { entryLevel: state.level }),
-    ledSinceMs: state.requests.ledSinceMs || undefined,
+    jumpedAtMs: state.requests.jumpedAtMs || undefined,
     lostTuples: state.lostTuples || undefined,
     splits: state.family.splits,
     merges: state.family.merges,

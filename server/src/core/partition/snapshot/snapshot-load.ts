@@ -224,7 +224,7 @@ export function readHeader(
   state.timestampMs = header.timestampMs;
   state.tupleCounter = header.tupleCounter;
   state.sessionCounter = header.sessionCounter;
-  state.requests.ledSinceMs = header.ledSinceMs ?? 0;
+  state.requests.jumpedAtMs = header.jumpedAtMs ?? 0;
   state.lostTuples = header.lostTuples ?? 0;
   state.eventLog.loadPlaces(header.cut, header.last);
   state.outbox.loadNumbers(header);

@@ -105,7 +105,7 @@ function* copySettings(parent: SplitParts, child: SplitParts, { keys }: Cut): Ge
     count += 1;
     if (count % sliceItems === 0) yield;
   }
-  child.requests.ledSinceMs = parent.requests.ledSinceMs;
+  child.requests.jumpedAtMs = parent.requests.jumpedAtMs;
   for (const share of parent.requests.cut())
     for (const record of recordsOf(share)) {
       child.requests.load(record);

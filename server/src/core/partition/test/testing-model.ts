@@ -141,7 +141,7 @@ export class StateModel {
   readonly sent: Map<PartitionId, number> = new Map();
   readonly received: Map<PartitionId, number> = new Map();
   requests: { key: string; timestampMs: number; result: Result }[] = [];
-  ledSinceMs = 0;
+  jumpedAtMs = 0;
   events: SpaceEvent[] = [];
   index = 0 as LogIndex;
   timestampMs = 0 as TimestampMs;
@@ -170,8 +170,10 @@ export class StateModel {
     }
     const { endedMarkMs, requestResultMs, eventAgeMs } = this.limits;
     const now = this.timestampMs;
+    if (entry.command.kind === 'lead' && now - lastMs >= requestResultMs / 10)
+      this.jumpedAtMs = now;
     for (const [id, at] of this.ended) if (at + endedMarkMs <= now) this.ended.delete(id);
-    if (this.ledSinceMs + requestResultMs <= now)
+    if (this.jumpedAtMs + requestResultMs <= now)
       this.requests = this.requests.filter((r) => r.timestampMs + requestResultMs > now);
     this.events = this.events.filter((e) => e.timestampMs + eventAgeMs > now);
     return outcome;
@@ -317,7 +319,6 @@ export class StateModel {
         return { kind: 'done' };
       }
       case 'lead':
-        this.ledSinceMs = this.timestampMs;
         return { kind: 'done' };
       case 'change-jobs':
       case 'match':

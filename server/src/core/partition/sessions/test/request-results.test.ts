@@ -88,7 +88,7 @@ test('an idle partition forgets its results with later entries [4.16]', (t) => {
   t.is(resultIn(d.state, request(599)), undefined);
 });
 
-test('no result is too old until its leader has served for 5 minutes, because the clock can jump before [4.16]', (t) => {
+test('after the clock has jumped with a new leader, no result is too old for 5 minutes [4.16]', (t) => {
   const d = new Driver({ eventBytesMax: 0 });
   const { requestResultMs } = d.state.limits;
   write(d, request(1));
@@ -96,10 +96,18 @@ test('no result is too old until its leader has served for 5 minutes, because th
   t.true(resultIn(d.state, request(1)) !== undefined);
   t.is(d.state.nextForgetMs(), d.timestampMs + requestResultMs);
   const copy = loadState(chunksOf(d.state));
-  for (const state of [d.state, copy]) t.is(d.timestampMs, state.requests.ledSinceMs);
+  for (const state of [d.state, copy]) t.is(d.timestampMs, state.requests.jumpedAtMs);
   d.do({ kind: 'expire', tuples: [] }, requestResultMs - 1);
   t.true(resultIn(d.state, request(1)) !== undefined);
   d.do({ kind: 'expire', tuples: [] }, 1);
+  t.is(resultIn(d.state, request(1)), undefined);
+});
+
+test('frequent elections do not keep old results [4.16]', (t) => {
+  const d = new Driver({ eventBytesMax: 0 });
+  write(d, request(1));
+  for (let ms = 0; ms <= d.state.limits.requestResultMs; ms += 10_000)
+    d.do({ kind: 'lead' }, 10_000);
   t.is(resultIn(d.state, request(1)), undefined);
 });
 
