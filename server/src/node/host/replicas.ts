@@ -15,6 +15,8 @@ type ReplicasParts = Pick<
 export class Replicas {
   readonly #parts: ReplicasParts;
   readonly #maker: GroupMaker;
+  /** The replicas that `create` has begun, until they run. */
+  readonly #joining = new Map<PartitionId, number>();
   /** Replicas that are being removed, until the log says so on disk. */
   readonly #burials = new Map<PartitionId, Promise<void>>();
 
@@ -39,6 +41,7 @@ export class Replicas {
       this.#parts.groups.partition(partition) === undefined,
       'a node must have only one replica of a partition',
     );
+    this.#joining.set(partition, replica);
     // After a crash during a split, the log can have an empty replica already. The map may have replaced it since.
     const known = this.#parts.storage.log.replicaOf(partition);
     const isReplaced = known?.state === 'living' && known.replica < replica;
@@ -54,10 +57,16 @@ export class Replicas {
     if (!this.#parts.life.runs) return;
     const isKnown = known?.replica === replica;
     this.#parts.storage.log.append(isKnown ? [] : [joiningWrite(partition, replica)], () => {
+      this.#joining.delete(partition);
       if (!this.#parts.life.runs) return;
       this.add({ start: joiningStart(partition, replica), past: noPast });
       made();
     });
+  }
+
+  /** Whether `create` is still making this replica, or a later one. */
+  isJoining(partition: PartitionId, replica: number): boolean {
+    return (this.#joining.get(partition) ?? 0) >= replica;
   }
 
   /** Whether this node has removed the replica, or has had a later one. After a restart, its map may not show that yet. */

@@ -29,8 +29,8 @@ export class Splitter {
   readonly #options: HostOptions;
   readonly #parts: SplitterParts;
   readonly #recovered: RecoveredState;
-  /** The running splits, by their children. */
-  readonly #running = new Map<PartitionId, Promise<void>>();
+  /** The running splits, with their children. After a restart, two can have the same child, because numbers are reused. */
+  readonly #running = new Map<Promise<void>, PartitionId>();
 
   constructor(options: HostOptions, parts: SplitterParts, recovered: RecoveredState) {
     this.#options = options;
@@ -39,7 +39,7 @@ export class Splitter {
   }
 
   isCreating(child: PartitionId): boolean {
-    return this.#running.has(child);
+    return [...this.#running.values()].includes(child);
   }
 
   /** Call it when the state of a group has a `division`. */
@@ -48,18 +48,18 @@ export class Splitter {
     if (division === undefined) return;
     const { child } = division.split;
     parent.unstoredChildren += 1;
-    const running = this.#run(parent, division)
+    const running: Promise<void> = this.#run(parent, division)
       .catch((error: Error) => this.#parts.life.fail(error))
       .finally(() => {
         parent.unstoredChildren -= 1;
-        this.#running.delete(child);
+        this.#running.delete(running);
       });
-    this.#running.set(child, running);
+    this.#running.set(running, child);
   }
 
   /** Resolves when no split is running. Call it when the host is ending. */
   async stop(): Promise<void> {
-    await Promise.all(this.#running.values());
+    await Promise.all(this.#running.keys());
   }
 
   async #run(parent: PartitionGroup, division: Division): Promise<void> {
@@ -95,7 +95,9 @@ export class Splitter {
 
   /** Whether this node must still create the child. It has it already if it replays the entry after a restart. */
   #lacks(child: PartitionId, replica: number): boolean {
-    const { storage, groups } = this.#parts;
+    const { storage, groups, replicas } = this.#parts;
+    // The map can publish the split before this node applies its entry. The child then gets a snapshot from its leader.
+    if (replicas.isJoining(child, replica)) return false;
     const known = storage.log.replicaOf(child);
     if (known === undefined || known.replica < replica) return true;
     return (
