@@ -426,7 +426,7 @@ export class Space {
     return this.#aggregate('sum', template, field, options) as Promise<number | bigint>;
   }
 
-  /** The lowest value of a field among the matches, as for `count`. Ignores null. Undefined if there is no value. */
+  /** Returns the lowest value of a field, or undefined if there is none. Ignores nulls. Matches tuples as `count` does. */
   min(template: Template, field: Field, options?: SelectOptions): Promise<Value | undefined> {
     return this.#aggregate('min', template, field, options);
   }

@@ -115,8 +115,8 @@ export class RequestResults {
   }
 
   /**
-   * Call it with the timestamps before and of a leader's first entry. The clock jumps there after an outage, or if
-   * wall clocks are wrong (semantics 4.24).
+   * Call it for a leader's first entry. `lastMs` is the timestamp of the previous entry. The clock can jump between
+   * the two, after an outage or if wall clocks are wrong (semantics 4.24).
    */
   noticeLeader(lastMs: number, timestampMs: TimestampMs): void {
     if (timestampMs - lastMs >= jumpShare * this.#limits.requestResultMs)
