@@ -138,8 +138,8 @@ export const clusterMutants: readonly Mutant[] = [
   one(
     'a joining replica gets the number of its node',
     reconciler,
-    'host.replicas.create(group, place.replica,',
-    'host.replicas.create(group, place.node,',
+    'host.replicas.create(group, place.replica)',
+    'host.replicas.create(group, place.node)',
   ),
   one('routers are not notified of a broken link', peerTransport, 'router.linkBroken(group);', ';'),
   one(

@@ -102,11 +102,19 @@ export const mergeMutants: readonly Mutant[] = [
       'replica.id < firstReplica',
       'false',
     ),
+  ]),
+  ...killedBy(`${node}/host/test/replicas.test.js`, [
     one(
       'M8: a restarted node creates a removed replica again',
-      `${node}/placement/reconciler.js`,
-      'host.replicas.isOver(group, place.replica)',
-      'false',
+      `${node}/host/replicas.js`,
+      "known.state === 'living' && !isRunning",
+      '!isRunning',
+    ),
+    one(
+      'M8: a node creates two replicas of a partition at once',
+      `${node}/host/replicas.js`,
+      'this.#changes.get(partition) ?? Promise.resolve()',
+      'Promise.resolve()',
     ),
   ]),
   ...killedBy('server/dist/test/layout/merges.test.js', [

@@ -38,9 +38,9 @@ export const splitMutants: readonly Mutant[] = [
   ),
   one(
     'a replica that applies a split again overwrites the child',
-    splitter,
-    '&& this.#lacks(child, id)',
-    '',
+    `${node}/host/replicas.js`,
+    "known.state === 'living' && !isRunning",
+    "known.state === 'living'",
   ),
   one('a child uses the files of its parent', splitter, 'files.set(number, linked);', ''),
   one(

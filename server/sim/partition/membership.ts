@@ -193,8 +193,9 @@ export class PartitionMembership implements Changes {
     const votes = this.#random.chance(1, 2);
     const life = lifeOf(partition, node);
     this.#making.add(life);
-    node.host?.replicas.create(partition, replica, () => {
+    void node.host?.replicas.create(partition, replica).then((isMade) => {
       this.#making.delete(life);
+      if (!isMade) return;
       const kind = votes ? StepKind.voter : StepKind.learner;
       const transition = votes ? Transition.explicit : Transition.auto;
       if (!this.#propose(leader, partition, [{ kind, replica }], transition)) return;

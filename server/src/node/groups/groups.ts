@@ -1,4 +1,4 @@
-import { present } from '../../base/assert.ts';
+import { assert, present } from '../../base/assert.ts';
 import type { GroupId, PartitionId } from '../../base/ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import type { InboxTotal } from './inbox.ts';
@@ -56,6 +56,7 @@ export class Groups {
   }
 
   add(group: PartitionGroup): void {
+    assert(!this.#byId.has(group.partition), 'a node must have only one replica of a partition');
     this.#byId.set(group.partition, group);
     this.#partitions.push(group);
     this.#all.push(group);

@@ -65,7 +65,7 @@ export class PartitionHost {
   readonly map: MapPort;
   /** How routers and the leaders on other nodes reach the leaders on this one. */
   readonly dispatcher: Pick<Dispatcher, 'attach' | 'send' | 'ready' | 'receiveLeader' | 'resendTo'>;
-  readonly replicas: Pick<Replicas, 'create' | 'isOver' | 'remove'>;
+  readonly replicas: Pick<Replicas, 'create' | 'remove'>;
   readonly starter: Pick<GroupStarter, 'isNew' | 'wasRestored' | 'hasPartitions'>;
   readonly #unlock: Cancel;
   readonly #parts: HostParts;
@@ -317,11 +317,9 @@ export class PartitionHost {
   }
 
   /** Whether this node will create its replica of a child itself, because its replica of the parent has not split yet. */
-  awaitsSplit({ parent, child, index }: Split): boolean {
+  awaitsSplit({ parent, index }: Split): boolean {
     const group = this.#parts.groups.partition(parent);
-    return (
-      this.#parts.splitter.isCreating(child) || (group !== undefined && group.appliedIndex < index)
-    );
+    return group !== undefined && group.appliedIndex < index;
   }
 
   /** The size and the work of a partition. Undefined unless this node serves it. */
@@ -565,7 +563,7 @@ export class PartitionHost {
     await this.#parts.spiller.stop();
     await this.#parts.snapshotter.stop();
     await this.#parts.installer.stop();
-    await this.#parts.replicas.buried();
+    await this.#parts.replicas.idle();
     this.#parts.loop.writeCommits();
   }
 }

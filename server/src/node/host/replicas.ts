@@ -1,8 +1,8 @@
-import { assert } from '../../base/assert.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { noPast } from '../groups/group.ts';
 import type { PartitionGroup } from '../groups/partition-group.ts';
-import { joiningStart, joiningWrite } from '../recovery/bootstrap.ts';
+import { joiningStart } from '../recovery/bootstrap.ts';
+import { storeReplica } from '../recovery/restoring.ts';
 import type { GroupMaker, GroupStart } from './group-maker.ts';
 import type { HostParts } from './host-parts.ts';
 
@@ -11,14 +11,17 @@ type ReplicasParts = Pick<
   'life' | 'storage' | 'groups' | 'loop' | 'snapshotter' | 'installer'
 >;
 
-/** Adds and removes replicas on this node. */
+/**
+ * Adds and removes replicas on this node.
+ *
+ * Numbers of partitions are reused (M8). So on a node that catches up, the map and several splits
+ * can all ask for the same partition at once. Their changes run one at a time, and the highest id wins.
+ */
 export class Replicas {
   readonly #parts: ReplicasParts;
   readonly #maker: GroupMaker;
-  /** The replicas that `create` has begun, until they run. */
-  readonly #joining = new Map<PartitionId, number>();
-  /** Replicas that are being removed, until the log says so on disk. */
-  readonly #burials = new Map<PartitionId, Promise<void>>();
+  /** For each partition, resolves when all changes that were asked for have ended. */
+  readonly #changes = new Map<PartitionId, Promise<unknown>>();
 
   constructor(parts: ReplicasParts, maker: GroupMaker) {
     this.#parts = parts;
@@ -33,78 +36,75 @@ export class Replicas {
   }
 
   /**
-   * Creates a replica that joins its group and gets its data from the leader. Waits until an earlier
-   * replica of the partition has been removed. The new one needs a higher id.
+   * Creates an empty replica, which joins its group and gets its data from the leader. Resolves with
+   * false if `provide` does, or if the host is ending.
    */
-  create(partition: PartitionId, replica: number, made: () => void): void {
-    assert(
-      this.#parts.groups.partition(partition) === undefined,
-      'a node must have only one replica of a partition',
-    );
-    this.#joining.set(partition, replica);
-    // After a crash during a split, the log can have an empty replica already. The map may have replaced it since.
-    const known = this.#parts.storage.log.replicaOf(partition);
-    const isReplaced = known?.state === 'living' && known.replica < replica;
-    const burial =
-      this.#burials.get(partition) ??
-      (isReplaced ? this.#bury(partition, known.replica) : undefined);
-    if (burial !== undefined) {
-      // Wait for the removal. If it fails, the caller of `remove` gets the error.
-      const again = (): void => this.create(partition, replica, made);
-      burial.then(again, () => undefined);
-      return;
+  async create(partition: PartitionId, replica: number): Promise<boolean> {
+    const { life, storage } = this.#parts;
+    try {
+      const isNew = await this.provide(partition, replica, async () => {
+        if (life.isEnding) return;
+        await storeReplica(storage, { partition, replica });
+        if (life.runs) this.add({ start: joiningStart(partition, replica), past: noPast });
+      });
+      return isNew && !life.isEnding;
+    } catch (error) {
+      life.fail(error as Error);
+      return false;
     }
-    if (!this.#parts.life.runs) return;
-    const isKnown = known?.replica === replica;
-    this.#parts.storage.log.append(isKnown ? [] : [joiningWrite(partition, replica)], () => {
-      this.#joining.delete(partition);
-      if (!this.#parts.life.runs) return;
-      this.add({ start: joiningStart(partition, replica), past: noPast });
-      made();
+  }
+
+  /**
+   * Removes any earlier replica of the partition, and calls `make` to store and add this one. Does
+   * nothing and resolves with false if this node runs the replica, has removed it, or has had a later one.
+   */
+  provide(partition: PartitionId, replica: number, make: () => Promise<void>): Promise<boolean> {
+    return this.#enqueue(partition, async () => {
+      if (!this.#lacks(partition, replica)) return false;
+      const running = this.#parts.groups.partition(partition);
+      if (running !== undefined) this.#stop(running);
+      const known = this.#parts.storage.log.replicaOf(partition);
+      if (known?.state === 'living' && known.replica < replica)
+        await this.#bury(partition, known.replica);
+      await make();
+      return true;
     });
   }
 
-  /** Whether `create` is still making this replica, or a later one. */
-  isJoining(partition: PartitionId, replica: number): boolean {
-    return (this.#joining.get(partition) ?? 0) >= replica;
-  }
-
-  /** Whether this node has removed the replica, or has had a later one. After a restart, its map may not show that yet. */
-  isOver(partition: PartitionId, replica: number): boolean {
-    const known = this.#parts.storage.log.replicaOf(partition);
-    if (known === undefined) return false;
-    return known.replica > replica || (known.replica === replica && known.state !== 'living');
-  }
-
-  /** Stops a replica and removes all its data. Its id is never used again. */
-  async remove(partition: PartitionId): Promise<void> {
+  /** Stops the running replica and removes all its data. Its id is never used again. */
+  remove(partition: PartitionId): Promise<void> {
     const group = this.#parts.groups.present(partition);
+    return this.#enqueue(partition, async () => {
+      if (group.isRemoved) return;
+      this.#stop(group);
+      await this.#bury(partition, group.replica.id);
+    });
+  }
+
+  /** Resolves when the changes that were asked for have ended. Errors go to their callers. */
+  async idle(): Promise<void> {
+    await Promise.all(this.#changes.values());
+  }
+
+  #enqueue<Result>(partition: PartitionId, change: () => Promise<Result>): Promise<Result> {
+    const result = (this.#changes.get(partition) ?? Promise.resolve()).then(change);
+    this.#changes.set(partition, Promise.allSettled([result]));
+    return result;
+  }
+
+  #lacks(partition: PartitionId, replica: number): boolean {
+    const known = this.#parts.storage.log.replicaOf(partition);
+    if (known === undefined || known.replica < replica) return true;
+    // A crash during a split can leave an empty replica in the log. It is not started.
+    const isRunning = this.#parts.groups.partition(partition) !== undefined;
+    return known.replica === replica && known.state === 'living' && !isRunning;
+  }
+
+  #stop(group: PartitionGroup): void {
     group.retire();
     this.#parts.groups.remove(group);
     // Run another turn to deliver the last answers of the removed replica.
     this.#parts.loop.wakeAll();
-    const burial = this.#bury(partition, group.replica.id);
-    this.#burials.set(partition, burial);
-    try {
-      await burial;
-    } finally {
-      this.#burials.delete(partition);
-    }
-  }
-
-  /** Resolves when this node has no replica of a partition with a lower id. */
-  async removeOlder(partition: PartitionId, replica: number): Promise<void> {
-    const { groups, storage } = this.#parts;
-    const running = groups.partition(partition)?.replica.id ?? replica;
-    await (running < replica ? this.remove(partition) : this.#burials.get(partition));
-    const known = storage.log.replicaOf(partition);
-    if (known?.state === 'living' && known.replica < replica)
-      await this.#bury(partition, known.replica);
-  }
-
-  /** Resolves when no removal is pending. Errors go to the callers of `remove`. */
-  buried(): Promise<unknown> {
-    return Promise.allSettled(this.#burials.values());
   }
 
   async #bury(partition: PartitionId, replica: number): Promise<void> {

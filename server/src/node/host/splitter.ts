@@ -1,7 +1,6 @@
 /** Divides the state of a partition after the entry of a split, and creates this node's replica of the child. */
 
 import { DiskError } from '../../base/environment.ts';
-import type { PartitionId } from '../../base/ids.ts';
 import { turnSliceMs } from '../../base/limits.ts';
 import { childReplica } from '../../core/cluster/placements.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
@@ -20,17 +19,21 @@ import type { HostParts } from './host-parts.ts';
  */
 const divisionSliceMs = 4 * turnSliceMs;
 
-type SplitterParts = Pick<
-  HostParts,
-  'life' | 'storage' | 'groups' | 'replicas' | 'loop' | 'spiller'
->;
+type SplitterParts = Pick<HostParts, 'life' | 'storage' | 'replicas' | 'loop' | 'spiller'>;
+
+interface SplitWork {
+  /** The parent's state at the entry of the split. A snapshot can replace it at any time. */
+  readonly state: PartitionState;
+  readonly division: Division;
+  /** The id of the child's replica, if this node must create it. */
+  readonly childId: number | undefined;
+}
 
 export class Splitter {
   readonly #options: HostOptions;
   readonly #parts: SplitterParts;
   readonly #recovered: RecoveredState;
-  /** The running splits, with their children. After a restart, two can have the same child, because numbers are reused. */
-  readonly #running = new Map<Promise<void>, PartitionId>();
+  readonly #running = new Set<Promise<void>>();
 
   constructor(options: HostOptions, parts: SplitterParts, recovered: RecoveredState) {
     this.#options = options;
@@ -38,15 +41,10 @@ export class Splitter {
     this.#recovered = recovered;
   }
 
-  isCreating(child: PartitionId): boolean {
-    return [...this.#running.values()].includes(child);
-  }
-
   /** Call it when the state of a group has a `division`. */
   divide(parent: PartitionGroup): void {
     const { division } = parent.state;
     if (division === undefined) return;
-    const { child } = division.split;
     parent.unstoredChildren += 1;
     const running: Promise<void> = this.#run(parent, division)
       .catch((error: Error) => this.#parts.life.fail(error))
@@ -54,23 +52,30 @@ export class Splitter {
         parent.unstoredChildren -= 1;
         this.#running.delete(running);
       });
-    this.#running.set(running, child);
+    this.#running.add(running);
   }
 
   /** Resolves when no split is running. Call it when the host is ending. */
   async stop(): Promise<void> {
-    await Promise.all(this.#running.keys());
+    await Promise.all(this.#running);
   }
 
+  /** Divides the parent, also if this node needs no child: after a restart, for example, it has the child already. */
   async #run(parent: PartitionGroup, division: Division): Promise<void> {
-    const { storage, spiller, loop } = this.#parts;
     const { state, replica } = parent;
-    const { child } = division.split;
     const position = division.voters.indexOf(replica.id);
     const id = childReplica(position, division.removal);
-    const isWanted = position >= 0 && this.#lacks(child, id);
-    // M8: this node's map may not know yet that an earlier partition with this number was removed.
-    if (isWanted) await this.#parts.replicas.removeOlder(child, id);
+    const split = (childId?: number) => this.#split(parent, { state, division, childId });
+    const isDone =
+      position >= 0 &&
+      (await this.#parts.replicas.provide(division.split.child, id, () => split(id)));
+    if (!isDone) await split();
+  }
+
+  async #split(parent: PartitionGroup, { state, division, childId }: SplitWork): Promise<void> {
+    const { storage, spiller, loop } = this.#parts;
+    const { child } = division.split;
+    const isWanted = childId !== undefined;
     // From now on, no tuple of the parent moves to another file.
     await spiller.idle(parent);
     const files = new Map<number, number>();
@@ -78,7 +83,10 @@ export class Splitter {
     const release = storage.files.hold(held);
     try {
       for (const number of isWanted ? [...state.tuples.fileNumbers] : []) {
-        const linked = await this.#withRoom(() => storage.files.link(number, child, held));
+        // The files of a replaced state may be gone.
+        const linked = await this.#withRoom(async () =>
+          isCurrent(parent, state) ? await storage.files.link(number, child, held) : undefined,
+        );
         if (linked === undefined) return;
         files.set(number, linked);
       }
@@ -86,23 +94,11 @@ export class Splitter {
       parent.moved = true;
       loop.wake(parent);
       // A replica that could not read a key may have divided wrongly. Its child then gets a snapshot later.
-      if (divided !== undefined && isWanted && (!state.isTainted || replica.isAlone))
-        await this.#create(divided, id, division);
+      if (divided !== undefined && isWanted && (!state.isTainted || parent.replica.isAlone))
+        await this.#create(divided, childId, division);
     } finally {
       release();
     }
-  }
-
-  /** Whether this node must still create the child. It has it already if it replays the entry after a restart. */
-  #lacks(child: PartitionId, replica: number): boolean {
-    const { storage, groups, replicas } = this.#parts;
-    // The map can publish the split before this node applies its entry. The child then gets a snapshot from its leader.
-    if (replicas.isJoining(child, replica)) return false;
-    const known = storage.log.replicaOf(child);
-    if (known === undefined || known.replica < replica) return true;
-    return (
-      known.state === 'living' && known.replica === replica && groups.partition(child) === undefined
-    );
   }
 
   /** Resolves with undefined if the parent's state has been replaced or removed meanwhile. */
@@ -112,7 +108,7 @@ export class Splitter {
     steps: Generator<void, PartitionState>,
   ): Promise<PartitionState | undefined> {
     const { clock } = this.#options;
-    while (this.#parts.life.runs && parent.state === state && !parent.isRemoved) {
+    while (this.#parts.life.runs && isCurrent(parent, state)) {
       const endMs = clock.monotonicMs() + divisionSliceMs;
       let step = steps.next();
       while (!step.done && clock.monotonicMs() < endMs) step = steps.next();
@@ -158,4 +154,9 @@ export class Splitter {
     }
     return undefined;
   }
+}
+
+/** False if a snapshot has replaced this state of the group, or if the group has been removed. */
+function isCurrent(group: PartitionGroup, state: PartitionState): boolean {
+  return group.state === state && !group.isRemoved;
 }

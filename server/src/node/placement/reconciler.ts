@@ -154,11 +154,10 @@ export class Reconciler {
       split !== undefined && place?.role === 'voter' && !host.awaitsSplit(split);
     if (place === undefined || group === mapGroup) return;
     if (place.role !== 'joining' && (!hasMissedSplit || !host.starter.hasPartitions)) return;
-    if (host.replicas.isOver(group as PartitionId, place.replica)) return;
     this.#busy.add(group);
-    host.replicas.create(group as PartitionId, place.replica, () => {
+    void host.replicas.create(group as PartitionId, place.replica).then((isMade) => {
       this.#busy.delete(group);
-      onMade(group as PartitionId, place.replica);
+      if (isMade) onMade(group as PartitionId, place.replica);
     });
   }
 

@@ -118,7 +118,10 @@ async function restoreWith(
 }
 
 /** The replica must be on disk before it can have a snapshot. */
-async function storeReplica(storage: Storage, { partition, replica }: Beginning): Promise<void> {
+export async function storeReplica(
+  storage: Storage,
+  { partition, replica }: Pick<Beginning, 'partition' | 'replica'>,
+): Promise<void> {
   if (storage.log.replicaOf(partition)?.replica !== replica)
     await storage.log.save(joiningWrite(partition, replica));
 }

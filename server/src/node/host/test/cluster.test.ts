@@ -373,9 +373,12 @@ test('a node can get a partition of which a crash during a split has left an emp
   const [node, child] = [cluster.node(3), 9 as PartitionId];
   const create = async (replica: number): Promise<void> => {
     let isMade = false;
-    cluster.host(node).replicas.create(child, replica, () => {
-      isMade = true;
-    });
+    void cluster
+      .host(node)
+      .replicas.create(child, replica)
+      .then((result) => {
+        isMade = result;
+      });
     await cluster.until(() => isMade, 'the replica is created');
   };
   await cluster.leaderOf(p1);
@@ -400,9 +403,12 @@ test('a replica can be added as a learner, promoted, and removed without leaving
   const create = async (replica: number): Promise<void> => {
     cluster.place(1, replica, joiner);
     let isMade = false;
-    cluster.host(joiner).replicas.create(p1, replica, () => {
-      isMade = true;
-    });
+    void cluster
+      .host(joiner)
+      .replicas.create(p1, replica)
+      .then((result) => {
+        isMade = result;
+      });
     await cluster.until(() => isMade, 'the replica is created');
     await cluster.change(p1, { kind: StepKind.learner, replica });
     await cluster.change(p1, { kind: StepKind.voter, replica });

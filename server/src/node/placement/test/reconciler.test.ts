@@ -61,11 +61,10 @@ class FakeHost {
       renewSnapshot: () => this.renewal,
       isConfigurationSettled: () => this.isSettled,
       replicas: {
-        isOver: (_partition, replica) => this.buried.includes(replica),
-        create: (_partition, replica, made) => {
+        create: async (_partition, replica) => {
           this.made.push(replica);
           this.replica = follower(replica);
-          made();
+          return true;
         },
         remove: async () => {
           this.buried.push(this.replica?.id ?? 0);
@@ -143,6 +142,7 @@ test('a joining replica is created once, and removed if its move is cancelled', 
   host.apply(move);
   host.clock.advance(5_000);
   t.deepEqual(host.made, [256]);
+  await Promise.resolve();
   // The move is cancelled before the replica votes. The leader then reports the configuration
   // without it.
   host.apply({ kind: 'begin-move', group: p1 as GroupId, add: undefined, remove: 256 });
@@ -190,15 +190,6 @@ test('a node that has missed the reuse of a number replaces its replica of the o
   await Promise.resolve();
   host.clock.advance(5_000);
   t.deepEqual([host.buried, host.made], [[256], [259]]);
-});
-
-test('a node with an outdated map does not create a replica that it has removed', (t) => {
-  const host = new FakeHost();
-  host.partition = host.planned.split(1, 2_000);
-  host.buried.push(256);
-  host.begin(1);
-  host.clock.advance(5_000);
-  t.deepEqual(host.made, []);
 });
 
 test('a new replica waits for one fresh snapshot, and gets its vote when it has applied the log', async (t) => {

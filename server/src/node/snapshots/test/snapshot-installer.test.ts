@@ -110,9 +110,7 @@ class Receiver extends HostWorld {
     await this.close(await this.start({ partitions: 2 }));
     const host = await this.life();
     await this.time.until(host.replicas.remove(p2));
-    await this.time.until(
-      new Promise<void>((made) => host.replicas.create(p2, replica, () => made())),
-    );
+    await this.time.until(host.replicas.create(p2, replica));
     return host;
   }
 

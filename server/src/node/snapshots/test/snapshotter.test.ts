@@ -52,9 +52,7 @@ class FollowerWorld extends HostWorld {
 
   async follow(host: PartitionHost, partition: PartitionId): Promise<void> {
     await this.time.until(host.replicas.remove(partition));
-    await this.time.until(
-      new Promise<void>((made) => host.replicas.create(partition, replica, () => made())),
-    );
+    await this.time.until(host.replicas.create(partition, replica));
   }
 
   async startAgain(more: Partial<HostOptions> = {}): Promise<PartitionHost> {
