@@ -50,7 +50,7 @@ export const mergeMutants: readonly Mutant[] = [
     one(
       'M3: the parent lacks the results of request ids',
       merge,
-      'state.requests.inherit(record);',
+      'state.requests.inherit(record, closing.timestampMs, state);',
       ';',
     ),
     one('M3: the parent lacks the sessions', merge, 'addSession(state, session);', ';'),

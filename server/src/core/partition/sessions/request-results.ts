@@ -17,12 +17,18 @@ import {
   readRequestResult,
   writeRequestResult,
 } from '../../../schema/gen/snapshot.ts';
-import { ByteLog, type ByteLogCut } from '../store/byte-log.ts';
+import { ByteLog, type ByteLogCut, recordsOf } from '../store/byte-log.ts';
 
 type RequestResultLimits = Pick<
   StateLimits,
   'requestResultMs' | 'requestResultBytesMax' | 'requestResultYoungMs'
 >;
+
+/** The level and the timestamp of the entry that is being applied. */
+interface EntryStamp {
+  readonly level: number;
+  readonly timestampMs: TimestampMs;
+}
 
 /** A new leader's clock has jumped if it skips this share of a result's lifetime. An election alone takes less. */
 const jumpShare = 1 / 10;
@@ -102,16 +108,8 @@ export class RequestResults {
   }
 
   /** Stores the result of a new request, at the level of the entry that contains it. */
-  add(
-    request: RequestOperation,
-    { level, timestampMs }: { readonly level: number; readonly timestampMs: TimestampMs },
-    result: Result,
-  ): void {
-    const writer = this.#writer;
-    writer.reset();
-    writer.level = level;
-    writeRequestResult(writer, { request, timestampMs, result });
-    this.#append(writer.view(), request, timestampMs);
+  add(request: RequestOperation, { level, timestampMs }: EntryStamp, result: Result): void {
+    this.#append(this.#encode({ request, timestampMs, result }, level), request, timestampMs);
   }
 
   /**
@@ -164,9 +162,23 @@ export class RequestResults {
     this.#append(record, request, timestampMs);
   }
 
-  /** Like `load`, for the result of a child, which can be a copy of one that is here. */
-  inherit(record: Uint8Array): void {
-    if (this.get(decode(record).request) === undefined) this.load(record);
+  /** The encoded results for a merge. The parent does not know `jumpedAtMs`, so none is dated earlier. */
+  forParent(level: number): Uint8Array[] {
+    const results = this.cut().flatMap((share) => Array.from(recordsOf(share), decode));
+    return results.map((each) => {
+      const timestampMs = Math.max(each.timestampMs, this.jumpedAtMs) as TimestampMs;
+      return this.#encode({ ...each, timestampMs }, level).slice();
+    });
+  }
+
+  /**
+   * Adds a result from `forParent`, unless it is here already or was too old when the child closed. It counts as
+   * new, because the child's clock may differ, and its clients may not have been able to retry since.
+   */
+  inherit(record: Uint8Array, closedAtMs: TimestampMs, entry: EntryStamp): void {
+    const { request, timestampMs, result } = decode(record);
+    const isTooOld = closedAtMs - timestampMs >= this.#limits.requestResultMs;
+    if (!isTooOld && this.get(request) === undefined) this.add(request, entry, result);
   }
 
   /** Checks that every result can be found and that the limit is met. Expensive, for tests. */
@@ -178,6 +190,15 @@ export class RequestResults {
     assert(this.#bytes <= bytesMax, 'the results exceed their limit');
     const oldest = Math.min(...shares.map(({ oldestTimestampMs }) => oldestTimestampMs));
     assert(oldest === this.#oldest.nextMs, 'wrong timestamp of the oldest result');
+  }
+
+  /** The bytes are valid until the next call. */
+  #encode(result: RequestResult, level: number): Uint8Array {
+    const writer = this.#writer;
+    writer.reset();
+    writer.level = level;
+    writeRequestResult(writer, result);
+    return writer.view();
   }
 
   #sumOf(numberOf: (share: Share) => number): number {

@@ -6,7 +6,6 @@ import type { ChildContents, MovedTuple } from '../../../schema/gen/snapshot.ts'
 import type { Defined } from '../grid/definitions.ts';
 import { savedJob } from '../jobs/job.ts';
 import { saveKnown } from '../sessions/saved-session.ts';
-import { recordsOf } from '../store/byte-log.ts';
 import { finite } from '../store/deadlines.ts';
 import { noRow, type Row, RowContent } from '../store/rows.ts';
 import type { SplitParts } from './split-parts.ts';
@@ -48,7 +47,7 @@ export function contentsOf(state: SplitParts, isOwn: (defined: Defined) => boole
       return { known: { session, ...known }, operations };
     }),
     ended: [...sessions.allEnded().keys()],
-    requests: requests.cut().flatMap((share) => [...recordsOf(share)]),
+    requests: requests.forParent(state.level),
     waits: waits.all().map((wait) => ({ ...wait, template: '', reads: [] })),
     overflowed: [...readers.spaces].flatMap(([space, kept]) =>
       [...kept.readers.values()].flatMap(({ overflowed, options: { id } }) =>

@@ -63,7 +63,8 @@ export function addContents(state: SplitParts, contents: ChildContents, closing:
   if (moved.size > 0)
     moveTimers(state, [closing.timestampMs, timestampMs], (row) => moved.has(row));
   for (const session of contents.sessions) addSession(state, session);
-  for (const record of contents.requests) state.requests.inherit(record);
+  for (const record of contents.requests)
+    state.requests.inherit(record, closing.timestampMs, state);
   for (const { space, id } of contents.overflowed) state.readers.overflow(space, id);
   // M4: no wait crosses a merge, because its messages name the child.
   for (const row of rows) if (awaitsTuples(state, row)) redriveWait(state, row);

@@ -5,6 +5,7 @@ import type { Operation, RequestOperation } from '../../../../schema/gen/log.ts'
 import type { PartitionState } from '../../partition-state.ts';
 import { SnapshotCut } from '../../snapshot/snapshot.ts';
 import { stateHashOf } from '../../snapshot/state-hash.ts';
+import { close, slot, split } from '../../splits/test/testing-family.ts';
 import { putting } from '../../test/testing-changes.ts';
 import {
   comparable,
@@ -109,6 +110,35 @@ test('frequent elections do not keep old results [4.16]', (t) => {
   for (let ms = 0; ms <= d.state.limits.requestResultMs; ms += 10_000)
     d.do({ kind: 'lead' }, 10_000);
   t.is(resultIn(d.state, request(1)), undefined);
+});
+
+test('a merge keeps the results that the child has kept after an outage [4.16]', (t) => {
+  const parent = new Driver();
+  const child = split(parent);
+  const { requestResultMs } = child.state.limits;
+  child.do({
+    kind: 'write',
+    operation: request(1),
+    space: home,
+    tuples: [tuple('a', undefined, slot)],
+    handOvers: [],
+  });
+  child.do({ kind: 'lead' }, 2 * requestResultMs);
+  parent.do(close(child), 2 * requestResultMs);
+  parent.do({ kind: 'expire', tuples: [] }, requestResultMs - 1);
+  t.not(resultIn(parent.state, request(1)), undefined);
+});
+
+test('a merge does not bring back results that the parent has forgotten [4.16]', (t) => {
+  const parent = new Driver();
+  const { requestResultMs } = parent.state.limits;
+  write(parent, request(1));
+  const child = split(parent);
+  parent.do({ kind: 'expire', tuples: [] }, requestResultMs);
+  child.timestampMs = parent.timestampMs;
+  parent.do(close(child));
+  parent.do({ kind: 'expire', tuples: [] }, 1);
+  t.is(resultIn(parent.state, request(1)), undefined);
 });
 
 test('beyond the maximum size, the oldest results are forgotten [4.16]', (t) => {
