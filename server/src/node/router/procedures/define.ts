@@ -1,4 +1,5 @@
 /** Sets a definition, and first merges its tag if the definition needs that (semantics 6.19). */
+import { errorRow } from '@tuplet/proto';
 import { notMerged } from '../../../core/partition-leader/grid/define-calls.ts';
 import { isFailure, partlyDone } from '../failure.ts';
 import { type Calls, perform } from '../kinds/procedure.ts';
@@ -22,7 +23,7 @@ export function* define({ record }: RoutedSpace, request: DefineRequest, spreads
     answer = yield* perform(step);
   }
   // A split restarts the step, which then forgets that some partitions already have the definition.
-  if (isFailure(answer) && answer.reason === 'NO_LEADER') return partlyDone(answer);
+  if (isFailure(answer) && errorRow(answer.reason).retryable) return partlyDone(answer);
   const [tag = null] = definition.tags;
   if (spreads && !isFailure(answer) && definition.key.length > 0)
     yield* perform({ kind: 'arrange', space, tag, layout: 'spread' });

@@ -61,14 +61,29 @@ test('a cancel by template is in doubt if one of its partitions rejects it [10.5
   t.like(answers[0], { reason: 'OUTCOME_UNKNOWN' });
 });
 
-test('a definition stays in doubt if a split restarts its call [10.5]', (t) => {
+/** Lets one partition accept a definition, and the other one report a split. */
+function restartedDefine(layout: number) {
   const bench = splitBench();
   const definition = { tags: ['account'], key, version: 2 } as Partial<Definition> as Definition;
   const { answers } = bench.call({ kind: 'define', space: jobs, definition, canChange: true });
   const first = bench.one('definitions');
   bench.reply(first, first.to, { kind: 'definitions', definitions: [] });
   const second = bench.one('definitions');
-  bench.reply(second, second.to, { kind: 'moved', layout: 2 });
+  bench.reply(second, second.to, { kind: 'moved', layout });
+  return { bench, answers };
+}
+
+test('a definition stays in doubt if a split restarts its call [10.5]', (t) => {
+  const { bench, answers } = restartedDefine(2);
+  bench.clock.advance(30_000);
+  t.like(answers[0], { reason: 'OUTCOME_UNKNOWN' });
+});
+
+test('a definition stays in doubt if a busy leader rejects its restarted call [10.5]', (t) => {
+  const { bench, answers } = restartedDefine(1);
+  bench.clock.advance(200);
+  const again = bench.one('definitions');
+  bench.reply(again, again.to, { kind: 'rejected', reason: 'TOO_MANY_IN_FLIGHT', message: 'busy' });
   bench.clock.advance(30_000);
   t.like(answers[0], { reason: 'OUTCOME_UNKNOWN' });
 });
