@@ -1,6 +1,7 @@
 /** ReadGroup streams the state of a group, as fast as the client reads. */
 import { groupsText } from '@tuplet/proto';
 import type { GroupId, PartitionId } from '../../base/ids.ts';
+import { groupMax } from '../../base/limits.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import type { PartitionHost } from '../../node/host/partition-host.ts';
 import { ReadBroken } from '../../node/peers/requests/group-reads.ts';
@@ -36,7 +37,9 @@ export function readGroupMethod(): AdminMethods<'readGroup'>['readGroup'] {
     try {
       const { group, snapshot } = request as typeof request & { readonly group: GroupId };
       // A snapshot keeps its partitions, even if they have since merged and left the map.
-      if (group !== 0 && snapshot === 0 && !view.groups.includes(group as PartitionId)) {
+      const canExist =
+        snapshot > 0 ? group <= groupMax : view.groups.includes(group as PartitionId);
+      if (group !== 0 && !canExist) {
         const message = `must be 0 (the cluster map) or one of ${groupsText(view.groups)}, got ${group}`;
         throw new RejectedError(invalid('REQUEST_INVALID', 'group', message));
       }

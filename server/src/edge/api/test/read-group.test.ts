@@ -43,10 +43,11 @@ test('a backup can read a partition that has merged since its snapshot', async (
     },
     view: { groups: [1] } as unknown as ClusterView,
   };
-  const read = (snapshot: number) =>
-    readGroupMethod()({ group: 2, snapshot }, ports as AdminPorts, undefined as never)
+  const read = (snapshot: number, group = 2) =>
+    readGroupMethod()({ group, snapshot }, ports as AdminPorts, undefined as never)
       [Symbol.asyncIterator]()
       .next();
   t.deepEqual((await read(7)).value, { chunk: new Uint8Array(10) });
   await t.throwsAsync(read(0), { message: /got 2/ });
+  await t.throwsAsync(read(7, 1_000), { message: /got 1000/ });
 });
