@@ -113,7 +113,7 @@ export const mergeMutants: readonly Mutant[] = [
     one(
       'M8: a node creates two replicas of a partition at once',
       `${node}/host/replicas.js`,
-      'this.#changes.get(partition) ?? Promise.resolve()',
+      'this.#queues.get(partition) ?? Promise.resolve()',
       'Promise.resolve()',
     ),
   ]),

@@ -164,14 +164,11 @@ export class PartitionMembership implements Changes {
     this.#record.count('a replica was removed from its node');
     this.#record.note(`bury ${partition}/${replica}`);
     this.#buriedAt.add(`${partition}@${node.id}`);
-    host.replicas
-      .remove(partition)
+    void host.replicas.remove(partition).then((isRemoved) => {
       // A crash restores the replica until its tombstone is durable; it is then deleted again.
-      .then(() => this.#cluster.buried(partition, replica))
-      .catch((error: unknown) => this.#record.note(`burial failed ${String(error)}`))
-      .finally(() => {
-        this.#burying = false;
-      });
+      if (isRemoved) this.#cluster.buried(partition, replica);
+      this.#burying = false;
+    });
     // After a crash the promise never settles.
     this.#scheduler.after(5_000_000, () => {
       this.#burying = false;

@@ -15,13 +15,14 @@ type ReplicasParts = Pick<
  * Adds and removes replicas on this node.
  *
  * Numbers of partitions are reused (M8). So on a node that catches up, the map and several splits
- * can all ask for the same partition at once. Their changes run one at a time, and the highest id wins.
+ * can all ask for the same partition at once. They take turns, and the replica with the
+ * highest id replaces the others.
  */
 export class Replicas {
   readonly #parts: ReplicasParts;
   readonly #maker: GroupMaker;
-  /** For each partition, resolves when all changes that were asked for have ended. */
-  readonly #changes = new Map<PartitionId, Promise<unknown>>();
+  /** The last queued task of each partition. */
+  readonly #queues = new Map<PartitionId, Promise<unknown>>();
 
   constructor(parts: ReplicasParts, maker: GroupMaker) {
     this.#parts = parts;
@@ -37,28 +38,23 @@ export class Replicas {
 
   /**
    * Creates an empty replica, which joins its group and gets its data from the leader. Resolves with
-   * false if `provide` does, or if the host is ending.
+   * false if this node has had this replica or a later one, or if the host is ending.
    */
   async create(partition: PartitionId, replica: number): Promise<boolean> {
     const { life, storage } = this.#parts;
-    try {
-      const isNew = await this.provide(partition, replica, async () => {
-        if (life.isEnding) return;
-        await storeReplica(storage, { partition, replica });
-        if (life.runs) this.add({ start: joiningStart(partition, replica), past: noPast });
-      });
-      return isNew && !life.isEnding;
-    } catch (error) {
-      life.fail(error as Error);
-      return false;
-    }
+    const isNew = await this.createWith(partition, replica, async () => {
+      if (life.isEnding) return;
+      await storeReplica(storage, { partition, replica });
+      if (life.runs) this.add({ start: joiningStart(partition, replica), past: noPast });
+    });
+    return isNew && !life.isEnding;
   }
 
   /**
-   * Removes any earlier replica of the partition, and calls `make` to store and add this one. Does
-   * nothing and resolves with false if this node runs the replica, has removed it, or has had a later one.
+   * Removes any earlier replica of the partition, and calls `make` to store and add this one. Resolves
+   * with false instead if this node has had this replica or a later one, or if the host has ended.
    */
-  provide(partition: PartitionId, replica: number, make: () => Promise<void>): Promise<boolean> {
+  createWith(partition: PartitionId, replica: number, make: () => Promise<void>): Promise<boolean> {
     return this.#enqueue(partition, async () => {
       if (!this.#lacks(partition, replica)) return false;
       const running = this.#parts.groups.partition(partition);
@@ -71,24 +67,33 @@ export class Replicas {
     });
   }
 
-  /** Stops the running replica and removes all its data. Its id is never used again. */
-  remove(partition: PartitionId): Promise<void> {
+  /**
+   * Stops the running replica and removes all its data. Its id is never used again. Resolves with
+   * false if another call has removed it first, or if the host has ended.
+   */
+  remove(partition: PartitionId): Promise<boolean> {
     const group = this.#parts.groups.present(partition);
     return this.#enqueue(partition, async () => {
-      if (group.isRemoved) return;
+      if (group.isRemoved) return false;
       this.#stop(group);
       await this.#bury(partition, group.replica.id);
+      return true;
     });
   }
 
-  /** Resolves when the changes that were asked for have ended. Errors go to their callers. */
+  /** Resolves when the queued tasks have finished. */
   async idle(): Promise<void> {
-    await Promise.all(this.#changes.values());
+    await Promise.all(this.#queues.values());
   }
 
-  #enqueue<Result>(partition: PartitionId, change: () => Promise<Result>): Promise<Result> {
-    const result = (this.#changes.get(partition) ?? Promise.resolve()).then(change);
-    this.#changes.set(partition, Promise.allSettled([result]));
+  /** A task that fails may have left half a replica, so it ends the host. The next start cleans up. */
+  #enqueue(partition: PartitionId, task: () => Promise<boolean>): Promise<boolean> {
+    const previous = this.#queues.get(partition) ?? Promise.resolve();
+    const result = previous.then(task).catch((error: Error) => {
+      this.#parts.life.fail(error);
+      return false;
+    });
+    this.#queues.set(partition, result);
     return result;
   }
 

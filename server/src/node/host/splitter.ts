@@ -60,29 +60,28 @@ export class Splitter {
     await Promise.all(this.#running);
   }
 
-  /** Divides the parent, also if this node needs no child: after a restart, for example, it has the child already. */
+  /** Divides the parent, even if this node needs no child: after a restart, for example, it has the child already. */
   async #run(parent: PartitionGroup, division: Division): Promise<void> {
     const { state, replica } = parent;
     const position = division.voters.indexOf(replica.id);
     const id = childReplica(position, division.removal);
     const split = (childId?: number) => this.#split(parent, { state, division, childId });
-    const isDone =
+    const hasDivided =
       position >= 0 &&
-      (await this.#parts.replicas.provide(division.split.child, id, () => split(id)));
-    if (!isDone) await split();
+      (await this.#parts.replicas.createWith(division.split.child, id, () => split(id)));
+    if (!hasDivided) await split();
   }
 
   async #split(parent: PartitionGroup, { state, division, childId }: SplitWork): Promise<void> {
     const { storage, spiller, loop } = this.#parts;
     const { child } = division.split;
-    const isWanted = childId !== undefined;
     // From now on, no tuple of the parent moves to another file.
     await spiller.idle(parent);
     const files = new Map<number, number>();
     const held = new Set<number>();
     const release = storage.files.hold(held);
     try {
-      for (const number of isWanted ? [...state.tuples.fileNumbers] : []) {
+      for (const number of childId === undefined ? [] : [...state.tuples.fileNumbers]) {
         // The files of a replaced state may be gone.
         const linked = await this.#withRoom(async () =>
           isCurrent(parent, state) ? await storage.files.link(number, child, held) : undefined,
@@ -93,8 +92,9 @@ export class Splitter {
       const divided = await this.#divide(parent, state, divide(state, division, files));
       parent.moved = true;
       loop.wake(parent);
+      if (divided === undefined || childId === undefined) return;
       // A replica that could not read a key may have divided wrongly. Its child then gets a snapshot later.
-      if (divided !== undefined && isWanted && (!state.isTainted || parent.replica.isAlone))
+      if (!state.isTainted || parent.replica.isAlone)
         await this.#create(divided, childId, division);
     } finally {
       release();

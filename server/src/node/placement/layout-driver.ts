@@ -131,8 +131,7 @@ export class LayoutDriver {
     const { host } = this.#options;
     if (host.map.cluster.lineage.groups.includes(partition)) return;
     const { id = nextReplica } = host.replicaOf(partition) ?? {};
-    // If this fails, the host has ended and reports the reason itself.
-    if (id < nextReplica) host.replicas.remove(partition).catch(() => undefined);
+    if (id < nextReplica) void host.replicas.remove(partition);
   }
 
   /** Undefined unless this node leads the partition. */

@@ -173,12 +173,7 @@ export class Reconciler {
   async #bury(partition: PartitionId, replica: number): Promise<void> {
     const { host, onBuried } = this.#options;
     this.#busy.add(partition);
-    try {
-      await host.replicas.remove(partition);
-      onBuried(partition, replica);
-    } catch {
-      // The host has ended and reports the reason itself.
-    }
+    if (await host.replicas.remove(partition)) onBuried(partition, replica);
     this.#busy.delete(partition);
   }
 

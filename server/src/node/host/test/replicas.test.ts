@@ -7,6 +7,7 @@ import { limits } from '@tuplet/proto';
 import test from 'ava';
 import { HostCluster } from '../../../../sim/host-cluster.ts';
 import { present } from '../../../base/assert.ts';
+import { DiskError } from '../../../base/environment.ts';
 import type { LogIndex, PartitionId, Slot, Term, TimestampMs } from '../../../base/ids.ts';
 import { childReplica } from '../../../core/cluster/placements.ts';
 import type { Merge } from '../../../schema/gen/map.ts';
@@ -107,4 +108,16 @@ test('a map that lags cannot bring back a removed replica, or an earlier one', a
   t.deepEqual(cluster.fatal, []);
   t.deepEqual(await Promise.all(created), [false, false]);
   t.false(host.hasReplica(child));
+});
+
+test('a node ends if it cannot delete the snapshots of a removed replica', async (t) => {
+  const cluster = await HostCluster.start({ nodes: 1 });
+  const node = cluster.node(1);
+  const host = cluster.host(node);
+  void host.stateOf(p2);
+  await cluster.run(1_000);
+  node.disk.remove = () => Promise.reject(new DiskError('io', 'cannot delete'));
+  void host.replicas.remove(p2);
+  await cluster.run(1_000);
+  t.deepEqual(cluster.fatal, ['node 1: cannot delete']);
 });

@@ -25,7 +25,7 @@ test('a split is published only when its child has a leader [6.17]', (t) => {
         Object.assign(new PartitionState({ partition, splits }), { changeAttempt: attempt }),
       isObsolete: () => false,
       replicaOf: () => undefined,
-      replicas: { remove: () => Promise.resolve() },
+      replicas: { remove: () => Promise.resolve(true) },
       dispatcher: { resendTo: () => undefined },
       changeLayout: () => t.fail('the parent has split already'),
     },

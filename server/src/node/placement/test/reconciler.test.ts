@@ -69,6 +69,7 @@ class FakeHost {
         remove: async () => {
           this.buried.push(this.replica?.id ?? 0);
           this.replica = undefined;
+          return true;
         },
       },
     };
