@@ -3,6 +3,7 @@
 import { fieldPaths } from '@tuplet/proto';
 import type { GroupId, PartitionId } from '../../src/base/ids.ts';
 import type { ClusterMap } from '../../src/core/cluster/cluster-map.ts';
+import type { Lineage } from '../../src/core/cluster/lineage.ts';
 import { partitionIds } from '../../src/core/cluster/partition-ids.ts';
 import { plainDefinition } from '../../src/core/partition/grid/definition.ts';
 import type { PartitionHost } from '../../src/node/host/partition-host.ts';
@@ -53,6 +54,8 @@ interface Change {
   readonly layout: number;
 }
 
+type Plan = Pick<Split, 'parent' | 'cut'>;
+
 /** Whether a node has reached a step of a change. */
 type Step = (host: PartitionHost, change: Change) => boolean;
 
@@ -81,6 +84,7 @@ export class Splits {
   #aim: { step: Step; readonly change: Change } | undefined;
   /** The splits that were published, by layout. */
   readonly #splits = new Map<number, Split>();
+  readonly #plans: Plan[] = [];
 
   constructor(world: ClusterWorld, cluster: MeshCluster, gateways: () => readonly SimGateway[]) {
     this.#world = world;
@@ -178,8 +182,21 @@ export class Splits {
       this.#aim = { step: random.pick(steps[change.kind]), change };
   }
 
+  /** Also asks for cuts that were planned in an earlier layout, as a node does whose map lags. */
   #split(node: ClusterNode, { lineage }: ClusterMap): Change | undefined {
-    const { partitions, initialPartitions, groups, layout } = lineage;
+    const { groups, layout } = lineage;
+    const isOutdated = this.#plans.length > 0 && this.#random.chance(1, 4);
+    const plan = isOutdated ? this.#random.pick(this.#plans) : this.#plan(lineage);
+    if (plan === undefined) return undefined;
+    const { parent, cut } = plan;
+    this.#cluster.meshOf(node)?.change({ kind: 'begin-split', parent, cut }, ({ kind }) => {
+      this.#world.record.note(`split ${parent} at ${cut.slot} ${cut.keys?.hash} ${kind}`);
+    });
+    const child = partitionIds(groups.length + 1).find((each) => !groups.includes(each));
+    return child && { kind: 'split', parent, child, layout: layout + 1 };
+  }
+
+  #plan({ partitions, initialPartitions }: Lineage): Plan | undefined {
     // Children by key have only one tag, so the initial partitions have more to divide.
     const parent = this.#random.pick(
       this.#random.pick([partitionIds(initialPartitions), partitions]),
@@ -187,11 +204,8 @@ export class Splits {
     const host = this.#cluster.leaderOf(parent)?.host;
     const cut = host?.epochOf(parent) === undefined ? undefined : this.#cutOf(host, parent);
     if (cut === undefined) return undefined;
-    this.#cluster.meshOf(node)?.change({ kind: 'begin-split', parent, cut }, ({ kind }) => {
-      this.#world.record.note(`split ${parent} at ${cut.slot} ${cut.keys?.hash} ${kind}`);
-    });
-    const child = partitionIds(groups.length + 1).find((each) => !groups.includes(each));
-    return child && { kind: 'split', parent, child, layout: layout + 1 };
+    this.#plans.push({ parent, cut });
+    return { parent, cut };
   }
 
   /** Also asks for merges that the map must reject. */

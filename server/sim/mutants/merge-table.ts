@@ -14,6 +14,12 @@ export const mergeMutants: readonly Mutant[] = [
     one('M1: a child with children merges', lineage, 'parent === split.child ||', ''),
     one('M1: a merge ignores later splits', lineage, 'covers(cut, split.cut)', 'false'),
     one(
+      'Y1: a partition splits off what it no longer has',
+      `${cluster}/cluster-map.js`,
+      'this.#lineage.partitionAt(cut) !== parent',
+      'false',
+    ),
+    one(
       'M6: an old id names the new partition with its number',
       lineage,
       'counter <= (this',

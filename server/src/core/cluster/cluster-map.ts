@@ -444,6 +444,9 @@ export class ClusterMap {
     if (this.#pendingChange !== undefined) return stillChanging(this.#pendingChange);
     if (placement === undefined || !partitions.includes(parent))
       return busy(`partition ${parent} has merged`);
+    // The cut may have been planned before another split, or by a node whose map lags.
+    if (this.#lineage.partitionAt(cut) !== parent)
+      return busy(`the tuples to split off are no longer in partition ${parent}`);
     if (isMoving(placement)) return busy(`replicas of partition ${parent} are moving`);
     const child = partitionIds(splitPartitionsMax).find((each) => !groups.includes(each));
     if (child === undefined) {

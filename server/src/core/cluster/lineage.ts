@@ -1,5 +1,5 @@
 /** Finds the partitions to which splits and merges can have moved a tuple (protocol Y5, M6). */
-import { KeyedTags, keyOf } from '@tuplet/proto';
+import { initialPartitionOf, KeyedTags, keyOf } from '@tuplet/proto';
 import {
   counterOf,
   originOf,
@@ -94,6 +94,14 @@ export class Lineage {
     return this.partitions.includes(writer) ? descendants(this.splits, writer, isLater) : undefined;
   }
 
+  /** Y1: the partition through which a cut runs. It has the first slot or key that the cut would move. */
+  partitionAt(cut: Cut): PartitionId {
+    let partition = initialPartitionOf(cut.slot, this.initialPartitions) as PartitionId;
+    for (const split of this.splits)
+      if (split.parent === partition && movesStartOf(split.cut, cut)) partition = split.child;
+    return partition;
+  }
+
   /**
    * M1: whether the child of a split can return its tuples to its parent. That needs a child without children, and no
    * later split of the parent that would have moved these tuples.
@@ -113,11 +121,16 @@ export class Lineage {
   }
 }
 
-/** Whether a later cut would move the tuples of an earlier one, if they were still in its partition. */
-function covers({ slot, keys }: Cut, earlier: Cut): boolean {
-  if (keys === undefined) return earlier.slot >= slot;
-  const tag = keyOf(earlier.keys?.tags[0] ?? null);
-  return earlier.keys?.space === keys.space && new KeyedTags(keys).hasTag(tag);
+/** Whether a cut would move the first slot of another one, or keys of the same tag. */
+function covers({ slot, keys }: Cut, other: Cut): boolean {
+  if (keys === undefined) return other.slot >= slot;
+  const tag = keyOf(other.keys?.tags[0] ?? null);
+  return other.keys?.space === keys.space && new KeyedTags(keys).hasTag(tag);
+}
+
+/** Whether a cut moves the first slot or key that another one would move. */
+function movesStartOf(cut: Cut, other: Cut): boolean {
+  return covers(cut, other) && (other.keys?.hash ?? 0) >= (cut.keys?.hash ?? 0);
 }
 
 function sorted(partitions: readonly PartitionId[]): PartitionId[] {

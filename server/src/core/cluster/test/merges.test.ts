@@ -1,5 +1,14 @@
+import { fieldPaths } from '@tuplet/proto';
 import test from 'ava';
-import { idIn, type PartitionId, type TupleId } from '../../../base/ids.ts';
+import { present } from '../../../base/assert.ts';
+import {
+  idIn,
+  type PartitionId,
+  type Slot,
+  type SpaceId,
+  type TupleId,
+} from '../../../base/ids.ts';
+import type { Cut } from '../../../schema/gen/map.ts';
 import type { PartitionLoad } from '../balance.ts';
 import { mergeCandidates } from '../plan-merges.ts';
 import { ChangingCluster } from './testing-changes.ts';
@@ -31,6 +40,32 @@ test('a merge undoes only a split whose tuples the parent would then have [6.6]'
     [false, false, true, false, true, true],
   );
   t.deepEqual(cluster.map.lineage.partitions, [1]);
+});
+
+/** A cut between the keys of a tag in slot 4,000. */
+function keyCut(hash: number, tag = 'job'): Cut {
+  const keys = { space: 1 as SpaceId, tags: [tag], key: fieldPaths.slice(1, 2), hash };
+  return { slot: 4_000 as Slot, keys };
+}
+
+// Otherwise the merge of `upper` would be allowed, and some of its tuples would then be routed to an empty partition.
+test('a partition cannot split off slots or keys that an earlier split has moved [6.6]', (t) => {
+  const cluster = new Changing();
+  const upper = cluster.split(1, 3_000);
+  t.is(cluster.trySplit(1, keyCut(100)), undefined);
+  t.is(cluster.trySplit(1, { slot: 3_500 as Slot }), undefined);
+  t.is(cluster.trySplit(upper, { slot: 2_000 as Slot }), undefined);
+  t.not(cluster.trySplit(upper, keyCut(100)), undefined);
+});
+
+test('a child with some keys of a tag can only split between these keys [6.6]', (t) => {
+  const cluster = new Changing();
+  const child = present(cluster.trySplit(1, keyCut(100)), 'the tag splits');
+  const wrong = [keyCut(50), keyCut(200, 'other'), { slot: 4_000 as Slot }];
+  for (const cut of wrong) t.is(cluster.trySplit(child, cut), undefined);
+  t.is(cluster.trySplit(1, keyCut(200)), undefined);
+  t.not(cluster.trySplit(child, keyCut(200)), undefined);
+  t.not(cluster.trySplit(1, keyCut(50)), undefined);
 });
 
 test('a number is free only when its closed partition is removed, and then has new replicas [6.6]', (t) => {

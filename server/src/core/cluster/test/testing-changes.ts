@@ -1,6 +1,7 @@
 /** A cluster map whose splits and merges end at once. */
 import { present } from '../../../base/assert.ts';
 import type { LogIndex, PartitionId, Slot, Term, TimestampMs } from '../../../base/ids.ts';
+import type { Cut } from '../../../schema/gen/map.ts';
 import { PlannedCluster } from './testing-placement.ts';
 
 /** Begins with three nodes and one partition. */
@@ -9,11 +10,17 @@ export class ChangingCluster extends PlannedCluster {
     super(['', '', ''], 1, 3);
   }
 
-  /** Returns the child. */
+  /** Splits between slots, and returns the child. */
   split(parent: number, slot: number, requestId?: string): PartitionId {
-    const begun = { parent: parent as PartitionId, cut: { slot: slot as Slot } };
+    return present(this.trySplit(parent, { slot: slot as Slot }, requestId), 'the split begins');
+  }
+
+  /** Returns the child, or undefined if the map rejects the cut. */
+  trySplit(parent: number, cut: Cut, requestId?: string): PartitionId | undefined {
+    const begun = { parent: parent as PartitionId, cut };
     this.apply({ kind: 'begin-split', ...begun, requestId });
-    const { attempt, child } = present(this.map.pendingChange, 'the split begins');
+    if (this.map.pendingChange === undefined) return undefined;
+    const { attempt, child } = this.map.pendingChange;
     const layout = this.map.lineage.layout + 1;
     const index = (100 * layout) as LogIndex;
     const split = { ...begun, child, index, counter: index, revision: index, layout };
