@@ -3,7 +3,7 @@
  * and routers.
  */
 
-import { assert, present } from '../src/base/assert.ts';
+import { assert, type BugListener, present } from '../src/base/assert.ts';
 import type { CallId, GroupId, PartitionId, RouterId } from '../src/base/ids.ts';
 import { stateHashOf } from '../src/core/partition/snapshot/state-hash.ts';
 import type { ChangeStep } from '../src/core/raft/change.ts';
@@ -42,6 +42,8 @@ export interface HostClusterOptions {
   readonly heartbeatMs?: number;
   /** By node: its wall clock at the start of the run. */
   readonly wallMs?: readonly number[];
+  /** By default, a bug ends its node. */
+  readonly onBug?: BugListener;
 }
 
 const waitMsMax = 60_000;
@@ -96,6 +98,7 @@ export class HostCluster {
         onEnded: () => undefined,
         // Mostly torn tails, which a power cut may leave.
         onWarning: () => undefined,
+        onBug: options.onBug,
       });
       this.nodes.push(node);
       for (let group = 0; group <= partitions; group += 1) this.place(group, id, node);

@@ -1,5 +1,5 @@
 /** One node of a simulated cluster, life after life: its disk, its host of replicas, and one gateway. */
-import { assert } from '../../src/base/assert.ts';
+import { assert, type BugListener, rethrow } from '../../src/base/assert.ts';
 import type { PartitionId } from '../../src/base/ids.ts';
 import { raftTickMs } from '../../src/base/limits.ts';
 import type { Message } from '../../src/core/raft/message.ts';
@@ -47,6 +47,7 @@ export interface ClusterNodeOptions {
   /** A life has ended; its process is dead. */
   readonly onEnded: (node: ClusterNode, isMachine: boolean) => void;
   readonly onWarning: (message: string) => void;
+  readonly onBug?: BugListener | undefined;
 }
 
 /** See the top of the file. */
@@ -127,6 +128,7 @@ export class ClusterNode {
         if (process.alive) onFatal(this, error);
       },
       onWarning: this.#options.onWarning,
+      onBug: this.#options.onBug ?? rethrow,
       onEvent: ({ kind }) =>
         assert(kind !== 'contradiction', 'no message may contradict committed entries'),
     });

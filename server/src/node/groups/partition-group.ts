@@ -25,6 +25,8 @@ import { noRow } from '../../core/partition/store/rows.ts';
 import type { LeaderPorts, MapInfo } from '../../core/partition-leader/context/ports.ts';
 import { Leader } from '../../core/partition-leader/leader.ts';
 import { beginWork } from '../../core/partition-leader/search/comparison-budget.ts';
+import { votersOf } from '../../core/raft/configuration.ts';
+import { noBytes } from '../../core/raft/message.ts';
 import type {
   Answer,
   BetweenLeaders,
@@ -125,6 +127,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   #leader: Leader | undefined;
   /** The entries after `from` up to `to` have only logged the clock. */
   #idle = { from: 0, to: 0 };
+  /** The empty entry that follows a committed skip. */
+  #afterSkip: { readonly term: number; readonly index: LogIndex } | undefined;
   /** What the leader logs when it has finished its work. */
   #nextChange: { readonly command: LayoutCommand; readonly windDown: WindDown } | undefined;
   /** The term in which this replica has last proposed such an entry. */
@@ -205,7 +209,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   /**
    * Semantics 10.16: logs that the failed entry and all after it are skipped, if this replica is the Raft
-   * leader and no voter has got past that entry. Describes them once that is committed: call it until then.
+   * leader and no voter has got past that entry. Describes them once any voter can restart: call it until then.
    * Returns an empty string if the partition serves calls here.
    */
   skipFailedEntry(): string | undefined {
@@ -221,9 +225,24 @@ export class PartitionGroup extends Group<Command, Outcome> {
       replica.propose(
         encodeMessage(writeEntry, { level, timestampMs, command: { kind: 'skip', from } }),
       );
-    if (replica.committed < replica.lastIndex) return undefined;
+    if (replica.committed < replica.lastIndex || !this.#isCommitSavedByAll()) return undefined;
     const what = describeCommands([failedCommand, ...skipped], this.#hooks.map);
     return `partition ${partition} skips its entries from ${from} on: ${what}`;
+  }
+
+  /**
+   * A restart applies only the skips that the node knows to be committed. A voter saves the commit index with the
+   * next entry, so this proposes an empty one, and returns false until all voters have it.
+   */
+  #isCommitSavedByAll(): boolean {
+    const { replica } = this;
+    const { term, lastIndex } = replica;
+    if (this.#afterSkip?.term !== term || this.#afterSkip.index !== lastIndex)
+      this.#afterSkip = { term, index: replica.propose(noBytes) as LogIndex };
+    const { index } = this.#afterSkip;
+    return votersOf(replica.configuration).every(
+      (id) => (replica.tracker.find(id)?.match ?? 0) >= index,
+    );
   }
 
   protected override entryBytesMax(command: Command): number {

@@ -832,3 +832,27 @@ test('a follower from which events are read applies committed entries quickly, w
   await cluster.run(12);
   t.deepEqual(applied(), [true, false]);
 });
+
+test('any node can restart as soon as a failed entry is reported as skipped [10.16]', async (t) => {
+  const cluster = await HostCluster.start({ onBug: () => undefined });
+  const leader = await cluster.leaderOf(p1);
+  const stateOn = (node: ClusterNode) => cluster.host(node).stateOfPartition(p1);
+  for (const node of cluster.nodes)
+    stateOn(node).tuples.add = () => {
+      throw new TypeError('a bug');
+    };
+  cluster.router(leader).write(p1, ['job', 1]);
+  await cluster.until(() => cluster.nodes.every((node) => stateOn(node).isStopped), 'all stop');
+  const isSkipped = (): boolean =>
+    cluster.nodes.some((node) => cluster.host(node).skipFailedEntry(p1) !== undefined);
+  while (!isSkipped()) await cluster.run(1);
+
+  for (const node of cluster.nodes) node.crash(false);
+  await cluster.boot(...cluster.nodes);
+  await cluster.leaderOf(p1);
+  await cluster.agree(p1);
+  t.deepEqual(
+    cluster.nodes.map((node) => [readyCount(node), cluster.host(node).installedCount(p1)]),
+    cluster.nodes.map(() => [0, 0]),
+  );
+});
