@@ -94,7 +94,7 @@ export class Lineage {
     return this.partitions.includes(writer) ? descendants(this.splits, writer, isLater) : undefined;
   }
 
-  /** Y1: the partition through which a cut runs. It has the first slot or key that the cut would move. */
+  /** Y1: the partition that has the first slot or key that a cut would move. */
   partitionAt(cut: Cut): PartitionId {
     let partition = initialPartitionOf(cut.slot, this.initialPartitions) as PartitionId;
     for (const split of this.splits)
@@ -121,14 +121,14 @@ export class Lineage {
   }
 }
 
-/** Whether a cut would move the first slot of another one, or keys of the same tag. */
+/** Whether a cut would move the first slot of another cut, or keys of the same tag. */
 function covers({ slot, keys }: Cut, other: Cut): boolean {
   if (keys === undefined) return other.slot >= slot;
   const tag = keyOf(other.keys?.tags[0] ?? null);
   return other.keys?.space === keys.space && new KeyedTags(keys).hasTag(tag);
 }
 
-/** Whether a cut moves the first slot or key that another one would move. */
+/** Whether a cut moves the first slot or key that another cut would move. */
 function movesStartOf(cut: Cut, other: Cut): boolean {
   return covers(cut, other) && (other.keys?.hash ?? 0) >= (cut.keys?.hash ?? 0);
 }

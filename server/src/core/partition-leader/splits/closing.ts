@@ -30,9 +30,8 @@ export function encodedContents(context: LeaderContext): Uint8Array | string {
 /** A child that has got slots has also copied the definitions of all others. */
 function isOwn({ state, ports }: LeaderContext, { space, definition }: Defined): boolean {
   const record = ports.map.spaceById(space);
-  const { slot = 0, keys } = state.family.birth?.cut ?? {};
   if (record === undefined) return false;
-  return keys !== undefined || routingOf(record).slotOfTag(definition.tags[0] ?? null) >= slot;
+  return state.family.hasSlot(routingOf(record).slotOfTag(definition.tags[0] ?? null));
 }
 
 /** Whether the partition has closed so long ago that no stream and no search needs it. */

@@ -102,8 +102,13 @@ export class Family {
 
   /** Whether no split between slots has left this slot to another partition. */
   hasSlot(slot: number): boolean {
-    const hasLeft = ({ cut }: Split): boolean => cut.keys === undefined && slot >= cut.slot;
-    return slot >= (this.birth?.cut.slot ?? 0) && !this.children.some(hasLeft);
+    const first = this.birth?.cut.slot ?? 0;
+    // An ancestor's cut above the first slot had moved these slots before this partition was born.
+    const isUpperBound = ({ parent, cut }: Split): boolean =>
+      cut.keys === undefined && (parent === this.#partition || cut.slot > first);
+    return (
+      slot >= first && !this.splits.some((split) => isUpperBound(split) && slot >= split.cut.slot)
+    );
   }
 
   /** G4: the child of the first split between the keys of a tag. Undefined if there is none. */
