@@ -4,7 +4,7 @@
  * Leaderships move, but replicas do not.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { fieldPaths } from '@tuplet/proto';
+import { fieldPaths, initialPartitionOf, limits } from '@tuplet/proto';
 import test from 'ava';
 import { present } from '../src/base/assert.ts';
 import type {
@@ -125,11 +125,16 @@ class Life {
       this.#busyMs.set(node, (this.#busyMs.get(node) ?? 0) + Math.min(1, share) * roundMs);
   }
 
+  /** The slot of the queue's tag. Spaces take turns among the initial partitions. */
+  get #slot(): Slot {
+    return (((this.#queue.space % 4) * limits.slotCount) / 4) as Slot;
+  }
+
   /** The hashes of the queue's keys in each partition. */
   #ranges(): Map<PartitionId, readonly [number, number]> {
     const { space } = this.#queue;
     const ranges = new Map<PartitionId, readonly [number, number]>();
-    ranges.set((1 + (space % 4)) as PartitionId, [0, hashes]);
+    ranges.set(initialPartitionOf(this.#slot, 4) as PartitionId, [0, hashes]);
     for (const { parent, child, cut } of this.cluster.map.lineage.splits) {
       const [from = 0, to = 0] = ranges.get(parent) ?? [];
       if (cut.keys?.space !== space) continue;
@@ -143,7 +148,7 @@ class Life {
     if (from === undefined || to === undefined) return undefined;
     const hash = Math.floor(to - ((to - from) * percent) / 100);
     const keys = { space: this.#queue.space, tags: ['job'], key: fieldPaths.slice(1, 2), hash };
-    return { slot: 0 as Slot, keys };
+    return { slot: this.#slot, keys };
   }
 
   #status(node: NodeId): NodeStatus {
