@@ -145,7 +145,15 @@ class Server {
     this.skip(filledMs + 2.5 * hourMs - this.nowMs);
     t.deepEqual(await this.left(), whole);
     this.skip(hourMs);
+    await this.hasEnded(t);
+  }
+
+  /** Checks that the lease and the delay of `fill` are over. */
+  async hasEnded(t: ExecutionContext): Promise<void> {
     await this.shop.read(['delayed'], { states: ['ready'], waitMs: 30_000 });
+    // The lease can be in another partition, which notices the skipped time only at its next tick.
+    const endMs = this.nowMs + 30_000;
+    while (this.nowMs < endMs && (await this.shop.count(['leased'])) > 0) await pause(pollMs);
     t.deepEqual(await this.left(), { leased: 0, ready: 1, done: 1 });
   }
 }
@@ -221,6 +229,5 @@ test('an outage of two days counts for leases and delays [4.33]', async (t) => {
   await server.start(0);
   await server.fill();
   await server.start(2 * dayMs);
-  await server.shop.read(['delayed'], { states: ['ready'], waitMs: 30_000 });
-  t.deepEqual(await server.left(), { leased: 0, ready: 1, done: 1 });
+  await server.hasEnded(t);
 });
