@@ -7,6 +7,7 @@ import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
+import { setup } from '../setup.ts';
 import { ifExists, jobs, startHouse } from './house.ts';
 
 /** One value of each class below. The tested values must differ from all of these. */
@@ -221,13 +222,14 @@ test('takes return as many tuples as fit in an answer, and reads that exceed it 
 
 test('a take whose `min` tuples do not fit into an answer fails, and takes nothing [3.6]', async (t) => {
   const { space } = await startHouse(t);
-  const tooLarge = { reason: 'REQUEST_TOO_LARGE', definite: true };
+  // If a split interrupts a take, the SDK resends it and cannot mark its error as definite.
+  const reason = 'REQUEST_TOO_LARGE';
+  const tooLarge = setup === 'churning' ? { reason } : { reason, definite: true };
   const pinned = ['big', m.int, m.string] as const;
   const waiting = t.throwsAsync(space.takeMany(pinned, { min: 5, limit: 5 }));
   for (let at = 0; at < 6; at += 1)
     for (const tag of ['big', `tag-${at}`]) await space.write([tag, at, 'x'.repeat(1_000_000)]);
-  // If a split interrupts the take, the SDK resends it and cannot mark its error as definite.
-  t.like(await waiting, { reason: 'REQUEST_TOO_LARGE' });
+  t.like(await waiting, tooLarge);
   for (const each of [pinned, [m.prefix('tag'), m.int, m.string] as const]) {
     const error = await t.throwsAsync(space.takeMany(each, { min: 5, limit: 5 }));
     t.like(error, tooLarge);
