@@ -66,7 +66,7 @@ export class RequestResults {
   #bytes = 0;
   /**
    * The timestamp to which the clock last jumped. 0: never. Clients may not have been able to retry yet, so no result
-   * is too old until `requestResultMs` after it.
+   * is too old until `requestResultMs` after it. A merge passes a child's jump on.
    */
   jumpedAtMs: TimestampMs | 0 = 0;
 
@@ -104,7 +104,7 @@ export class RequestResults {
 
   /** Returns the stored result of a request, if any. Large tuples have no content. */
   get(request: RequestOperation): Result | undefined {
-    return this.#shares.get(shareOf(request))?.get(request);
+    return this.#shares.get(shareOf(request))?.get(request)?.result;
   }
 
   /** Stores the result of a new request, at the level of the entry that contains it. */
@@ -172,13 +172,19 @@ export class RequestResults {
   }
 
   /**
-   * Adds a result from `forParent`, unless it is here already or was too old when the child closed. It counts as
-   * new, because the child's clock may differ, and its clients may not have been able to retry since.
+   * Adds a result from `forParent`, unless it was too old when the child closed. It counts as new, because the child's
+   * clock may differ, and its clients may not have been able to retry since. A result from before the split is here
+   * already, and must stay for as long as the child would have kept it.
    */
   inherit(record: Uint8Array, closedAtMs: TimestampMs, entry: EntryStamp): void {
     const { request, timestampMs, result } = decode(record);
-    const isTooOld = closedAtMs - timestampMs >= this.#limits.requestResultMs;
-    if (!isTooOld && this.get(request) === undefined) this.add(request, entry, result);
+    const ageMs = Math.max(0, closedAtMs - timestampMs);
+    if (ageMs >= this.#limits.requestResultMs) return;
+    const own = this.#shares.get(shareOf(request))?.get(request);
+    if (own === undefined) this.add(request, entry, result);
+    // Only after a jump of the child's clock, or frequent merges would keep all results forever.
+    else if (timestampMs > Math.max(own.timestampMs, this.jumpedAtMs))
+      this.jumpedAtMs = Math.max(this.jumpedAtMs, entry.timestampMs - ageMs) as TimestampMs;
   }
 
   /** Checks that every result can be found and that the limit is met. Expensive, for tests. */
@@ -268,12 +274,12 @@ class Share {
     return this.#log.heldBytes;
   }
 
-  get(request: RequestOperation): Result | undefined {
+  get(request: RequestOperation): RequestResult | undefined {
     const name = nameOf(request);
     const position = this.#others.get(name) ?? this.#positions.get(hashOf(request));
     if (position === undefined) return undefined;
-    const { request: found, result } = decode(this.#log.at(position));
-    return nameOf(found) === name ? result : undefined;
+    const found = decode(this.#log.at(position));
+    return nameOf(found.request) === name ? found : undefined;
   }
 
   cut(): ByteLogCut {

@@ -129,6 +129,30 @@ test('a merge keeps the results that the child has kept after an outage [4.16]',
   t.not(resultIn(parent.state, request(1)), undefined);
 });
 
+test('a merge also keeps such a result if it is from before the split [4.16]', (t) => {
+  const parent = new Driver();
+  const { requestResultMs } = parent.state.limits;
+  write(parent, request(1));
+  const child = split(parent);
+  child.do({ kind: 'lead' }, requestResultMs - 1);
+  parent.do(close(child), requestResultMs - 1);
+  parent.do({ kind: 'expire', tuples: [] }, requestResultMs - 1);
+  t.not(resultIn(parent.state, request(1)), undefined);
+  parent.do({ kind: 'expire', tuples: [] }, 1);
+  t.is(resultIn(parent.state, request(1)), undefined);
+});
+
+test('a merge does not keep old results because of newer ones [4.16]', (t) => {
+  const parent = new Driver();
+  const { requestResultMs } = parent.state.limits;
+  write(parent, request(1));
+  parent.do({ kind: 'expire', tuples: [] }, requestResultMs / 2);
+  write(parent, request(2));
+  parent.do(close(split(parent)));
+  parent.do({ kind: 'expire', tuples: [] }, requestResultMs / 2);
+  t.is(resultIn(parent.state, request(1)), undefined);
+});
+
 test('a merge does not bring back results that the parent has forgotten [4.16]', (t) => {
   const parent = new Driver();
   const { requestResultMs } = parent.state.limits;
