@@ -307,6 +307,27 @@ test('a merge between slots does not count the takes of a rate twice [7.9]', asy
   for (const tag of tags) t.is((await space.takeMany([tag, m.int])).length, 4, tag);
 });
 
+test('a definition that a partition has removed and forgotten stays removed [6.17, 7.14]', async (t) => {
+  const { client, space, mergeAll } = await start(t);
+  const tags = numbers(8).map((at) => `tag-${at}`);
+  for (const tag of tags) {
+    await space.define(tag, { key: 1, unique: true });
+    await space.write([tag, 1]);
+  }
+  await client.admin.splitPartition({ partition: 1 });
+  for (const tag of tags) await space.define(tag, { version: 2 });
+  // Both partitions reach their limit, and forget their oldest plain definitions.
+  for (const at of numbers(1_000)) await space.define(`plain-${at}`, {});
+  const keyed = async (): Promise<unknown[]> =>
+    (await space.definitions()).filter(({ key }) => key !== undefined).flatMap(({ tags }) => tags);
+  t.deepEqual(await keyed(), ['user']);
+  for (const tag of tags) await space.write([tag, 1]);
+  await mergeAll();
+  t.deepEqual(await keyed(), ['user']);
+  for (const tag of tags) await space.write([tag, 1]);
+  t.is(await space.count(), 3 * tags.length);
+});
+
 for (const splitsAgain of [false, true])
   test(`a list that stalls for long after a merge${splitsAgain ? ' and a split' : ''} is exact, or fails [8.15]`, async (t) => {
     const { node, client, space, mergeAll } = await start(t);

@@ -2,9 +2,8 @@
 import { type FieldPath, fixedValue, keyOfStored, type Template } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { StoredRejection } from '../../../schema/gen/log.ts';
-import { routingOf } from '../../cluster/space-checks.ts';
-import type { Defined } from '../../partition/grid/definitions.ts';
 import type { LeaderContext } from './leader-context.ts';
+import { isOwn } from './own-definitions.ts';
 
 /** The parts of a call that name fields. */
 export interface FieldUse {
@@ -31,16 +30,7 @@ export function fieldMismatch(
       fields.checkPattern(pattern) ??
       (order && fields.checkPath(order.field)) ??
       (summed && fields.checkNumber(summed));
-    if (mismatch !== undefined && isCurrent(context, defined)) return mismatch;
+    if (mismatch !== undefined && isOwn(context, defined)) return mismatch;
   }
   return undefined;
-}
-
-/** A split between slots copies all definitions, but `define` updates only the partition that owns the tag. */
-function isCurrent({ state, ports }: LeaderContext, { space, definition }: Defined): boolean {
-  const record = ports.map.spaceById(space);
-  return (
-    record !== undefined &&
-    state.family.hasSlot(routingOf(record).slotOfTag(definition.tags[0] ?? null))
-  );
 }

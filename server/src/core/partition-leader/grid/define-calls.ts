@@ -22,6 +22,7 @@ import { keyText } from '../../partition/grid/key-checks.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { isDropped, lackOfRoom, spaceDropped } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { isOwn } from '../context/own-definitions.ts';
 
 /** Routers of all versions search the message for this text, and then merge the tag. Do not reword it. */
 export const notMerged = 'because their partitions could not merge';
@@ -70,11 +71,11 @@ export class DefineCalls {
   #answerNow({ space, definition, canChange }: DefinitionCall): Answer | undefined {
     const { state } = this.#context;
     if (isDropped(this.#context, space)) return spaceDropped;
-    if (definition === undefined)
-      return {
-        kind: 'definitions',
-        definitions: state.definitions.ofSpace(space).map((each) => each.definition),
-      };
+    if (definition === undefined) {
+      const all = state.definitions.ofSpace(space);
+      const own = all.filter((each) => isOwn(this.#context, each) !== false);
+      return { kind: 'definitions', definitions: own.map((each) => each.definition) };
+    }
     const others = state.definitions.overlapping(space, definition).map((each) => each.definition);
     const [newest] = others.toSorted((one, other) => other.version - one.version);
     const isSame = newest !== undefined && areEqual(newest, definition);

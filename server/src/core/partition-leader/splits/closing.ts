@@ -1,7 +1,6 @@
 /** What the leader of a child decides about its merge (protocol M2, M8). */
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { writeChildContents } from '../../../schema/gen/snapshot.ts';
-import { routingOf } from '../../cluster/space-checks.ts';
 import type { Defined } from '../../partition/grid/definitions.ts';
 import {
   awaitsReceipts,
@@ -10,6 +9,7 @@ import {
   isSmall,
 } from '../../partition/splits/close.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { isOwn } from '../context/own-definitions.ts';
 
 /** `isSmall` does not count definitions and the results of sessions, which get this much more, in bytes. */
 const restBytesMax = 1_024 * 1_024;
@@ -22,16 +22,9 @@ export function encodedContents(context: LeaderContext): Uint8Array | string {
   const isUnknown = ({ space }: Defined): boolean =>
     ports.map.spaceById(space) === undefined && !ports.map.wasDropped(space);
   if (state.definitions.all().some(isUnknown)) return 'its leader has an outdated cluster map';
-  const contents = contentsOf(state, (defined) => isOwn(context, defined));
+  const contents = contentsOf(state, (defined) => isOwn(context, defined) === true);
   const encoded = encodeMessage(writeChildContents, contents);
   return encoded.length <= contentsBytesMax + restBytesMax ? encoded : 'it has grown';
-}
-
-/** A child that has got slots has also copied the definitions of all others. */
-function isOwn({ state, ports }: LeaderContext, { space, definition }: Defined): boolean {
-  const record = ports.map.spaceById(space);
-  if (record === undefined) return false;
-  return state.family.hasSlot(routingOf(record).slotOfTag(definition.tags[0] ?? null));
 }
 
 /** Whether the partition has closed so long ago that no stream and no search needs it. */

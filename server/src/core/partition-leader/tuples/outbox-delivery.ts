@@ -7,6 +7,7 @@ import { batches } from '../../partition/store/batches.ts';
 import { bytesOf } from '../../partition/tuples/outbox.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
+import { removalsBefore } from '../splits/forgotten-definitions.ts';
 import type { Takes } from './takes.ts';
 
 /** How often the resend backoff doubles. Without backoff, duplicates would keep a slow receiver slow. */
@@ -145,7 +146,10 @@ export class OutboxMessages {
     }
     const [{ number, closed }] = fresh as [OutboxMessage];
     if (closed !== undefined) {
-      ports.merge({ kind: 'merge', number, closed });
+      const removals = removalsBefore(this.#context, closed);
+      // The child resends its message, and then finds nothing left to remove.
+      for (const removal of removals) this.#context.propose(removal, () => undefined);
+      if (removals.length === 0) ports.merge({ kind: 'merge', number, closed });
       return;
     }
     // There is no room. The sender keeps the outbox messages and resends them.

@@ -102,13 +102,21 @@ export class Family {
 
   /** Whether no split between slots has left this slot to another partition. */
   hasSlot(slot: number): boolean {
+    return this.#keepsSlot(slot, this.splits);
+  }
+
+  /** Whether undoing one of its splits returns a slot to this partition. */
+  regainsSlot(slot: number, undone: Split): boolean {
+    const others = this.splits.filter(({ layout }) => layout !== undone.layout);
+    return !this.hasSlot(slot) && this.#keepsSlot(slot, others);
+  }
+
+  #keepsSlot(slot: number, splits: readonly Split[]): boolean {
     const first = this.birth?.cut.slot ?? 0;
     // An ancestor's cut above the first slot had moved these slots before this partition was born.
     const isUpperBound = ({ parent, cut }: Split): boolean =>
       cut.keys === undefined && (parent === this.#partition || cut.slot > first);
-    return (
-      slot >= first && !this.splits.some((split) => isUpperBound(split) && slot >= split.cut.slot)
-    );
+    return slot >= first && !splits.some((split) => isUpperBound(split) && slot >= split.cut.slot);
   }
 
   /** G4: the child of the first split between the keys of a tag. Undefined if there is none. */

@@ -63,7 +63,7 @@ export class DefinitionsCall extends RepeatableCall {
 
   protected override gather(message: FromLeader): Answer | undefined {
     if (message.kind !== 'definitions') return undefined;
-    // After a split, a partition can have an outdated copy.
+    // A partition can have an outdated copy, for example while a `define` is under way.
     for (const definition of message.definitions)
       for (const name of definition.tags.map(identityOfValue))
         if (definition.version > (this.#found.get(name)?.version ?? -1))

@@ -1,0 +1,41 @@
+/** Keeps a merge from bringing back definitions that the child has removed and then forgotten (protocol M3). */
+import { identityOfValue, type Value } from '@tuplet/proto';
+import type { SpaceId } from '../../../base/ids.ts';
+import { decodeMessage } from '../../../base/wire-fields.ts';
+import type { Closed, DefineCommand } from '../../../schema/gen/log.ts';
+import { readChildContents } from '../../../schema/gen/snapshot.ts';
+import { isPlain, plainDefinition } from '../../partition/grid/definition.ts';
+import type { Defined } from '../../partition/grid/definitions.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { slotOf } from '../context/own-definitions.ts';
+
+/**
+ * The entries that a parent must apply before it merges a child. Each removes a copy that the merge would not replace,
+ * because a partition with many definitions forgets its oldest plain ones.
+ */
+export function removalsBefore(context: LeaderContext, closed: Closed): DefineCommand[] {
+  const { definitions, family } = context.state;
+  const isChilds = (defined: Defined): boolean => {
+    const slot = slotOf(context, defined);
+    return slot !== undefined && family.regainsSlot(slot, closed.merge.split);
+  };
+  const copies = definitions.all().filter((each) => !isPlain(each.definition) && isChilds(each));
+  if (copies.length === 0) return [];
+  const replaced = definedTags(closed);
+  return copies.flatMap(({ space, definition }): DefineCommand[] => {
+    const { tags } = definition;
+    if (tags.every((tag) => replaced.has(nameOf(space, tag)))) return [];
+    return [{ kind: 'define', space, definition: plainDefinition(tags), isPreparation: false }];
+  });
+}
+
+function definedTags({ contents }: Closed): Set<string> {
+  const names = decodeMessage(readChildContents, contents).definitions.flatMap((item) =>
+    item.kind === 'window' ? [] : item.definition.tags.map((tag) => nameOf(item.space, tag)),
+  );
+  return new Set(names);
+}
+
+function nameOf(space: SpaceId, tag: Value): string {
+  return `${space} ${identityOfValue(tag)}`;
+}
