@@ -1,5 +1,5 @@
 /**
- * Tells a partition's own definitions from its copies. A split between slots leaves all definitions on both sides, but
+ * Distinguishes a partition's own definitions from its copies. A split between slots leaves all definitions on both sides, but
  * `define` updates only the partition that has the tag.
  */
 import { routingOf } from '../../cluster/space-checks.ts';
@@ -15,8 +15,21 @@ export function slotOf(
   return record && routingOf(record).slotOfTag(definition.tags[0] ?? null);
 }
 
-/** Whether the partition has the tags of a definition. Undefined if the leader's map lacks their space. */
-export function isOwn(context: LeaderContext, defined: Defined): boolean | undefined {
+/** Whether the partition is known to have the tags of a definition. */
+export function isOwn(context: LeaderContext, defined: Defined): boolean {
   const slot = slotOf(context, defined);
-  return slot === undefined ? undefined : context.state.family.hasSlot(slot);
+  return slot !== undefined && context.state.family.hasSlot(slot);
+}
+
+/** Whether another partition is known to have them. */
+export function isCopy(context: LeaderContext, defined: Defined): boolean {
+  const slot = slotOf(context, defined);
+  return slot !== undefined && !context.state.family.hasSlot(slot);
+}
+
+/** Whether the partition has a definition in a space that is newer than the leader's map. */
+export function hasUnknownSpace({ state, ports: { map } }: LeaderContext): boolean {
+  return state.definitions
+    .all()
+    .some(({ space }) => map.spaceById(space) === undefined && !map.wasDropped(space));
 }

@@ -22,7 +22,7 @@ import { keyText } from '../../partition/grid/key-checks.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { isDropped, lackOfRoom, spaceDropped } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { isOwn } from '../context/own-definitions.ts';
+import { isCopy } from '../context/own-definitions.ts';
 
 /** Routers of all versions search the message for this text, and then merge the tag. Do not reword it. */
 export const notMerged = 'because their partitions could not merge';
@@ -73,7 +73,7 @@ export class DefineCalls {
     if (isDropped(this.#context, space)) return spaceDropped;
     if (definition === undefined) {
       const all = state.definitions.ofSpace(space);
-      const own = all.filter((each) => isOwn(this.#context, each) !== false);
+      const own = all.filter((each) => !isCopy(this.#context, each));
       return { kind: 'definitions', definitions: own.map((each) => each.definition) };
     }
     const others = state.definitions.overlapping(space, definition).map((each) => each.definition);

@@ -1,7 +1,6 @@
 /** What the leader of a child decides about its merge (protocol M2, M8). */
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { writeChildContents } from '../../../schema/gen/snapshot.ts';
-import type { Defined } from '../../partition/grid/definitions.ts';
 import {
   awaitsReceipts,
   contentsBytesMax,
@@ -9,20 +8,18 @@ import {
   isSmall,
 } from '../../partition/splits/close.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { isOwn } from '../context/own-definitions.ts';
+import { hasUnknownSpace, isOwn } from '../context/own-definitions.ts';
 
 /** `isSmall` does not count definitions and the results of sessions, which get this much more, in bytes. */
 const restBytesMax = 1_024 * 1_024;
 
 /** Returns the encoded contents for the entry CLOSE, or why the partition cannot close. No entry may be in flight. */
 export function encodedContents(context: LeaderContext): Uint8Array | string {
-  const { state, ports } = context;
+  const { state } = context;
   if (!isSmall(state)) return 'it has grown';
   if (awaitsReceipts(state)) return 'a client has not yet acknowledged a take';
-  const isUnknown = ({ space }: Defined): boolean =>
-    ports.map.spaceById(space) === undefined && !ports.map.wasDropped(space);
-  if (state.definitions.all().some(isUnknown)) return 'its leader has an outdated cluster map';
-  const contents = contentsOf(state, (defined) => isOwn(context, defined) === true);
+  if (hasUnknownSpace(context)) return 'its leader has an outdated cluster map';
+  const contents = contentsOf(state, (defined) => isOwn(context, defined));
   const encoded = encodeMessage(writeChildContents, contents);
   return encoded.length <= contentsBytesMax + restBytesMax ? encoded : 'it has grown';
 }

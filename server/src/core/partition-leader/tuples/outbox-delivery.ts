@@ -1,13 +1,14 @@
 import type { PartitionId } from '../../../base/ids.ts';
 import type { Deliver, Delivered } from '../../../schema/gen/coordination.ts';
-import type { OutboxMessage } from '../../../schema/gen/log.ts';
+import type { MergeCommand, OutboxMessage } from '../../../schema/gen/log.ts';
 import type { OutboxMessagePlace } from '../../../schema/gen/results.ts';
 import { messageWork } from '../../partition/entry-work.ts';
 import { batches } from '../../partition/store/batches.ts';
 import { bytesOf } from '../../partition/tuples/outbox.ts';
+import { removalsBefore } from '../context/forgotten-definitions.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { hasUnknownSpace } from '../context/own-definitions.ts';
 import { askAgainMs } from '../context/ports.ts';
-import { removalsBefore } from '../splits/forgotten-definitions.ts';
 import type { Takes } from './takes.ts';
 
 /** How often the resend backoff doubles. Without backoff, duplicates would keep a slow receiver slow. */
@@ -146,10 +147,7 @@ export class OutboxMessages {
     }
     const [{ number, closed }] = fresh as [OutboxMessage];
     if (closed !== undefined) {
-      const removals = removalsBefore(this.#context, closed);
-      // The child resends its message, and then finds nothing left to remove.
-      for (const removal of removals) this.#context.propose(removal, () => undefined);
-      if (removals.length === 0) ports.merge({ kind: 'merge', number, closed });
+      this.#merge({ kind: 'merge', number, closed });
       return;
     }
     // There is no room. The sender keeps the outbox messages and resends them.
@@ -159,6 +157,14 @@ export class OutboxMessages {
     this.#takes.logWrites({ kind: 'deliver', from, outboxMessages: fresh }, slots, () =>
       this.#confirm(from),
     );
+  }
+
+  /** M3: merges a child. If that is not possible yet, it happens when the child resends its message. */
+  #merge(command: MergeCommand): void {
+    if (hasUnknownSpace(this.#context)) return;
+    const removals = removalsBefore(this.#context, command.closed);
+    for (const removal of removals) this.#context.propose(removal, () => undefined);
+    if (removals.length === 0) this.#context.ports.merge(command);
   }
 
   /** D1: removes outbox messages that their receiver has written, and sends the next ones. */

@@ -102,16 +102,16 @@ export class Family {
 
   /** Whether no split between slots has left this slot to another partition. */
   hasSlot(slot: number): boolean {
-    return this.#keepsSlot(slot, this.splits);
+    return this.#hasSlotAfter(slot, this.splits);
   }
 
   /** Whether undoing one of its splits returns a slot to this partition. */
   regainsSlot(slot: number, undone: Split): boolean {
     const others = this.splits.filter(({ layout }) => layout !== undone.layout);
-    return !this.hasSlot(slot) && this.#keepsSlot(slot, others);
+    return !this.hasSlot(slot) && this.#hasSlotAfter(slot, others);
   }
 
-  #keepsSlot(slot: number, splits: readonly Split[]): boolean {
+  #hasSlotAfter(slot: number, splits: readonly Split[]): boolean {
     const first = this.birth?.cut.slot ?? 0;
     // An ancestor's cut above the first slot had moved these slots before this partition was born.
     const isUpperBound = ({ parent, cut }: Split): boolean =>

@@ -6,26 +6,33 @@ import type { Closed, DefineCommand } from '../../../schema/gen/log.ts';
 import { readChildContents } from '../../../schema/gen/snapshot.ts';
 import { isPlain, plainDefinition } from '../../partition/grid/definition.ts';
 import type { Defined } from '../../partition/grid/definitions.ts';
-import type { LeaderContext } from '../context/leader-context.ts';
-import { slotOf } from '../context/own-definitions.ts';
+import type { LeaderContext } from './leader-context.ts';
+import { slotOf } from './own-definitions.ts';
+
+/** A version is a uint32. */
+const versionMax = 2 ** 32 - 1;
 
 /**
- * The entries that a parent must apply before it merges a child. Each removes a copy that the merge would not replace,
- * because a partition with many definitions forgets its oldest plain ones.
+ * The entries that a parent must apply before it merges a child. The parent still has the child's definitions as they were
+ * at the split, and the merge replaces only those that the child has now. But a partition with many definitions forgets its
+ * oldest plain ones. So each entry replaces such a copy with a plain definition.
  */
 export function removalsBefore(context: LeaderContext, closed: Closed): DefineCommand[] {
   const { definitions, family } = context.state;
-  const isChilds = (defined: Defined): boolean => {
+  const belongsToChild = (defined: Defined): boolean => {
     const slot = slotOf(context, defined);
     return slot !== undefined && family.regainsSlot(slot, closed.merge.split);
   };
-  const copies = definitions.all().filter((each) => !isPlain(each.definition) && isChilds(each));
+  const copies = definitions
+    .all()
+    .filter((each) => !isPlain(each.definition) && belongsToChild(each));
   if (copies.length === 0) return [];
   const replaced = definedTags(closed);
   return copies.flatMap(({ space, definition }): DefineCommand[] => {
-    const { tags } = definition;
+    const { tags, version } = definition;
     if (tags.every((tag) => replaced.has(nameOf(space, tag)))) return [];
-    return [{ kind: 'define', space, definition: plainDefinition(tags), isPreparation: false }];
+    const plain = plainDefinition(tags, Math.min(version + 1, versionMax));
+    return [{ kind: 'define', space, definition: plain, isPreparation: false }];
   });
 }
 
