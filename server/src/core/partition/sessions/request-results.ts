@@ -66,7 +66,7 @@ export class RequestResults {
   #bytes = 0;
   /**
    * The timestamp to which the clock last jumped. 0: never. Clients may not have been able to retry yet, so no result
-   * is too old until `requestResultMs` after it. A merge passes a child's jump on.
+   * is too old until `requestResultMs` after it. A merge after an outage of the child counts as a jump.
    */
   jumpedAtMs: TimestampMs | 0 = 0;
 
@@ -117,8 +117,11 @@ export class RequestResults {
    * the two, after an outage or if wall clocks are wrong (semantics 4.24).
    */
   noticeLeader(lastMs: number, timestampMs: TimestampMs): void {
-    if (timestampMs - lastMs >= jumpShare * this.#limits.requestResultMs)
-      this.jumpedAtMs = timestampMs;
+    if (this.#isJump(lastMs, timestampMs)) this.jumpedAtMs = timestampMs;
+  }
+
+  #isJump(fromMs: number, toMs: number): boolean {
+    return toMs - fromMs >= jumpShare * this.#limits.requestResultMs;
   }
 
   /**
@@ -173,18 +176,21 @@ export class RequestResults {
 
   /**
    * Adds a result from `forParent`, unless it was too old when the child closed. It counts as new, because the child's
-   * clock may differ, and its clients may not have been able to retry since. A result from before the split is here
-   * already, and must stay for as long as the child would have kept it.
+   * clock may differ, and its clients may not have been able to retry since. A result that is here already is kept
+   * longer only if the child had an outage. Otherwise frequent merges would keep all results forever.
    */
   inherit(record: Uint8Array, closedAtMs: TimestampMs, entry: EntryStamp): void {
     const { request, timestampMs, result } = decode(record);
-    const ageMs = Math.max(0, closedAtMs - timestampMs);
-    if (ageMs >= this.#limits.requestResultMs) return;
+    if (closedAtMs - timestampMs >= this.#limits.requestResultMs) return;
     const own = this.#shares.get(shareOf(request))?.get(request);
-    if (own === undefined) this.add(request, entry, result);
-    // Only after a jump of the child's clock, or frequent merges would keep all results forever.
-    else if (timestampMs > Math.max(own.timestampMs, this.jumpedAtMs))
-      this.jumpedAtMs = Math.max(this.jumpedAtMs, entry.timestampMs - ageMs) as TimestampMs;
+    if (own === undefined) {
+      this.add(request, entry, result);
+      return;
+    }
+    const wasDownBeforeClosing =
+      timestampMs > this.jumpedAtMs && this.#isJump(own.timestampMs, timestampMs);
+    const wasDownAfterClosing = this.#isJump(closedAtMs, entry.timestampMs);
+    if (wasDownBeforeClosing || wasDownAfterClosing) this.jumpedAtMs = entry.timestampMs;
   }
 
   /** Checks that every result can be found and that the limit is met. Expensive, for tests. */

@@ -129,26 +129,30 @@ test('a merge keeps the results that the child has kept after an outage [4.16]',
   t.not(resultIn(parent.state, request(1)), undefined);
 });
 
-test('a merge also keeps such a result if it is from before the split [4.16]', (t) => {
-  const parent = new Driver();
-  const { requestResultMs } = parent.state.limits;
-  write(parent, request(1));
-  const child = split(parent);
-  child.do({ kind: 'lead' }, requestResultMs - 1);
-  parent.do(close(child), requestResultMs - 1);
-  parent.do({ kind: 'expire', tuples: [] }, requestResultMs - 1);
-  t.not(resultIn(parent.state, request(1)), undefined);
-  parent.do({ kind: 'expire', tuples: [] }, 1);
-  t.is(resultIn(parent.state, request(1)), undefined);
-});
+for (const when of ['before', 'after'])
+  test(`a merge keeps results from before the split if the child was down ${when} it closed [4.16]`, (t) => {
+    const parent = new Driver();
+    const { requestResultMs } = parent.state.limits;
+    write(parent, request(1));
+    const child = split(parent);
+    if (when === 'before') child.do({ kind: 'lead' }, requestResultMs - 1);
+    parent.do(close(child), requestResultMs - 1);
+    parent.do({ kind: 'expire', tuples: [] }, requestResultMs - 1);
+    t.not(resultIn(parent.state, request(1)), undefined);
+    parent.do({ kind: 'expire', tuples: [] }, 1);
+    t.is(resultIn(parent.state, request(1)), undefined);
+  });
 
-test('a merge does not keep old results because of newer ones [4.16]', (t) => {
+test('a merge does not keep old results because both partitions have a newer one [4.16]', (t) => {
   const parent = new Driver();
   const { requestResultMs } = parent.state.limits;
   write(parent, request(1));
   parent.do({ kind: 'expire', tuples: [] }, requestResultMs / 2);
+  const child = split(parent);
   write(parent, request(2));
-  parent.do(close(split(parent)));
+  const tuples = [tuple('a', undefined, slot)];
+  child.do({ kind: 'write', operation: request(2), space: home, tuples, handOvers: [] }, 100);
+  parent.do(close(child), 100);
   parent.do({ kind: 'expire', tuples: [] }, requestResultMs / 2);
   t.is(resultIn(parent.state, request(1)), undefined);
 });
