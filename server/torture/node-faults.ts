@@ -191,7 +191,8 @@ export class NodeFaults {
     await servers.join();
     const at = random.below(servers.nodes.length - 1);
     const number = servers.numbers[at] ?? 0;
-    await client.admin.setNodeState(number, 'draining');
+    // A drain begins only when the nodes report their room in time, and the other faults can prevent that for long.
+    await client.admin.setNodeState(number, 'draining', { timeoutMs: movedMsMax });
     await this.#emptied(number, 'draining');
     this.counts.nodesDrained += 1;
     await servers.lose(at);
