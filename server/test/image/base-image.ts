@@ -28,7 +28,8 @@ function librariesOf(program: string): string[] {
 export function writeBaseImage(folder: string): void {
   const copy = (from: string, to = from): void => {
     mkdirSync(dirname(join(folder, to)), { recursive: true });
-    cpSync(from, join(folder, to), { recursive: true, dereference: true });
+    // Node.js 24 refuses to copy a symbolic link over a file, even with `dereference`.
+    cpSync(realpathSync(from), join(folder, to), { recursive: true, dereference: true });
   };
   copy(process.execPath, '/usr/bin/node');
   // Native packages need more of libc than Node.js does.
