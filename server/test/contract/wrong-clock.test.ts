@@ -5,9 +5,8 @@ import test, { type ExecutionContext } from 'ava';
 import { startNode } from '../../src/lifecycle/node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
-import type { TestedServer } from '../../src/testing.ts';
 import { waitForTurn } from '../gateway/turn.ts';
-import { startServer } from './setups.ts';
+import { type ContractServer, startServer } from './setups.ts';
 
 const followAfterMs = 5 * 60_000;
 const followsWithinMs = 5_000;
@@ -25,7 +24,7 @@ class Server {
   readonly #turn: Promise<void>;
   readonly #disk = new MemoryDisk();
   #skippedMs = -hostClock.monotonicMs();
-  #life: { readonly node: TestedServer; readonly client: Client } | undefined;
+  #life: { readonly node: ContractServer; readonly client: Client } | undefined;
 
   constructor(t: ExecutionContext, start = startServer) {
     this.#start = start;
@@ -37,6 +36,10 @@ class Server {
   /** The true time. */
   get nowMs(): number {
     return beganMs + hostClock.monotonicMs() + this.#skippedMs;
+  }
+
+  get #node(): ContractServer {
+    return this.#life?.node as ContractServer;
   }
 
   get #client(): Client {
@@ -73,8 +76,13 @@ class Server {
     await this.#life?.node.close();
   }
 
-  skip(ms: number): void {
-    this.#skippedMs += ms;
+  /** Never skips time during a merge, because some timers would not count it (protocol M3). */
+  async skip(ms: number): Promise<void> {
+    const { map, withoutChurn = (run) => run() } = this.#node;
+    await withoutChurn(async () => {
+      while (map.pendingChange !== undefined) await pause(pollMs);
+      this.#skippedMs += ms;
+    });
   }
 
   /** Waits for the alarm about the clocks. */
@@ -99,7 +107,7 @@ class Server {
     const isDone = async (): Promise<boolean> =>
       (await this.#shows(this.wrongMs)) && (await this.#findAlarm()) === undefined;
     while (!(await isDone())) {
-      this.skip(followAfterMs);
+      await this.skip(followAfterMs);
       const endMs = this.nowMs + followsWithinMs;
       while (this.nowMs < endMs && !(await isDone())) await pause(pollMs);
     }
@@ -142,9 +150,9 @@ class Server {
 
   /** Checks that the lease and the delay of `fill` end between 2.5 and 3.5 hours after it. */
   async endsOnTime(t: ExecutionContext, filledMs: number): Promise<void> {
-    this.skip(filledMs + 2.5 * hourMs - this.nowMs);
+    await this.skip(filledMs + 2.5 * hourMs - this.nowMs);
     t.deepEqual(await this.left(), whole);
-    this.skip(hourMs);
+    await this.skip(hourMs);
     await this.hasEnded(t);
   }
 

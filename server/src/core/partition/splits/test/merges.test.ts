@@ -143,6 +143,23 @@ test('a lease keeps its time if a child is set back by hours before its merge, a
   t.true(Math.abs(tuples.rows.leaseEndMs(tuples.rowOf(id)) - toMs - 5_000) < 100);
 });
 
+test('an outage during a merge counts for a lease, unless its tuple has a date in the future [4.33]', (t) => {
+  const { parent, young } = family();
+  const early = young.write('early', { slot, leaseMs: 500_000 });
+  const toMs = (young.timestampMs - 400 * 86_400_000) as TimestampMs;
+  for (const each of [parent, young]) {
+    each.do({ kind: 'set-clock', toMs }, 0);
+    each.timestampMs = toMs;
+  }
+  const late = young.write('late', { slot, leaseMs: 500_000 });
+  parent.do(close(young), 100_000);
+  const { tuples } = parent.state;
+  const leftS = [early, late].map((id) =>
+    Math.round((tuples.rows.leaseEndMs(tuples.rowOf(id)) - parent.timestampMs) / 1_000),
+  );
+  t.deepEqual(leftS, [500, 400]);
+});
+
 test('a cron schedule becomes due if it merges into a parent whose clock was set [4.33, 11.1]', (t) => {
   const { parent, young } = family();
   const next = Timestamp.fromMilliseconds(young.timestampMs + 5_000);
