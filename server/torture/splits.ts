@@ -63,11 +63,10 @@ class Load {
     await Promise.all(this.#writers);
     const lags = (key: number): boolean =>
       Math.min(this.#begun[key] ?? 0, this.#heard[key] ?? 0) + 1 < (this.turns[key] ?? 0);
-    this.problems.push(
-      ...(await settled(async () =>
-        keys.filter(lags).map((key) => `key ${key} lacks a job or an event`),
-      )),
-    );
+    const check = async (): Promise<string[]> =>
+      keys.filter(lags).map((key) => `key ${key} lacks a job or an event`);
+    // On a busy machine, the worker can be minutes behind the writers.
+    this.problems.push(...(await settled(check, () => this.#begun.join())));
   }
 
   async #write(space: Space, key: number): Promise<void> {
@@ -88,10 +87,18 @@ class Load {
   }
 }
 
-/** Repeats a check until it finds nothing, because results can be on their way. */
-async function settled(check: () => Promise<readonly string[]>): Promise<readonly string[]> {
-  for (const untilMs = performance.now() + settleMsMax; ; await sleep(200)) {
+/**
+ * Repeats a check until it finds nothing, because results can be on their way. Its time begins again whenever `progress`
+ * changes.
+ */
+async function settled(
+  check: () => Promise<readonly string[]>,
+  progress = (): string => '',
+): Promise<readonly string[]> {
+  let seen = progress();
+  for (let untilMs = performance.now() + settleMsMax; ; await sleep(200)) {
     const problems = await check();
+    if (progress() !== seen) [seen, untilMs] = [progress(), performance.now() + settleMsMax];
     if (problems.length === 0 || performance.now() > untilMs) return problems;
   }
 }
