@@ -6,6 +6,12 @@ import type { FieldOffsets } from './stored.ts';
 import { type CompiledPattern, fixedValue } from './template.ts';
 import { Writer } from './wire.ts';
 
+/** All longer keys have the same hash, so that a large field need not be read. In bytes. */
+const hashedKeyBytesMax = 4_096;
+const longKeyHash = 1;
+/** A larger stored value must have a long key: it is at most four times the size of its key. In bytes. */
+const readFieldBytesMax = 8 * hashedKeyBytesMax;
+
 const keys = new Writer(1_024);
 
 /** The hashes of one canonical tuple. It encodes each field only once, however many shapes contain it. */
@@ -20,7 +26,7 @@ export class FieldHashes {
   }
 
   /**
-   * The hash of some fields, in 32 bits. It is 0 without fields, and `hash32` of the key encoding for one
+   * The hash of some fields, in 32 bits. It is 0 without fields, and `hashOfKey` of the key encoding for one
    * field. A missing field counts as a 0 byte.
    */
   of(fields: readonly number[]): number {
@@ -30,13 +36,21 @@ export class FieldHashes {
   }
 
   #hashField(field: number): number {
+    const offsets = this.#offsets;
+    const size = field < offsets.arity ? offsets.end(field) - offsets.start(field) : 0;
+    if (size > readFieldBytesMax) return longKeyHash;
     keys.reset();
-    writeFieldKey(keys, this.#tuple, this.#offsets, field);
+    writeFieldKey(keys, this.#tuple, offsets, field);
     countBytes(keys.position);
-    const hash = hash32(keys.bytes, 0, keys.position);
+    const hash = hashOfKey(keys.bytes, keys.position);
     this.#hashes[field] = hash;
     return hash;
   }
+}
+
+/** The hash of one field, from its key encoding in the first `size` bytes of `key`. */
+export function hashOfKey(key: Uint8Array, size: number = key.length): number {
+  return size > hashedKeyBytesMax ? longKeyHash : hash32(key, 0, size);
 }
 
 /**
@@ -50,7 +64,7 @@ export function hashOfPattern(pattern: CompiledPattern, fields: readonly number[
     keys.reset();
     if (fixed === null) keys.byte(KEY_END);
     else writeKey(keys, fixed.bytes, fixed.start, fixed.end);
-    hash = combine(hash, hash32(keys.bytes, 0, keys.position));
+    hash = combine(hash, hashOfKey(keys.bytes, keys.position));
   }
   return hash;
 }

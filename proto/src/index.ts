@@ -22,7 +22,7 @@ export {
   shortMessage,
   statusOf,
 } from './errors.ts';
-export { FieldHashes, hashOfPattern } from './field-hashes.ts';
+export { FieldHashes, hashOfKey, hashOfPattern } from './field-hashes.ts';
 export {
   type FieldPath,
   fieldPathLengthMax,

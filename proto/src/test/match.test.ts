@@ -97,11 +97,40 @@ test("a tuple that matches an alternative has the hash of that alternative's sha
 });
 
 test('a large field is hashed once for all shapes, and counts as work', (t) => {
-  const bytes = encodeTuple(['a', 'x'.repeat(10_000), 1]);
+  const bytes = encodeTuple(['a', 'x'.repeat(1_000), 1]);
   const hashes = new FieldHashes(bytes, new FieldOffsets().scan(bytes));
   const before = matching.bytes;
   for (const shape of [[1], [0, 1], [1, 2]]) hashes.of(shape);
-  t.is(Math.round((matching.bytes - before) / 10_000), 1);
+  t.is(Math.round((matching.bytes - before) / 1_000), 1);
+});
+
+test('a very large field is not read for its hash', (t) => {
+  const bytes = encodeTuple([new Uint8Array(500_000), Array(1_000).fill('x'.repeat(400))]);
+  const before = matching.bytes;
+  new FieldHashes(bytes, new FieldOffsets().scan(bytes)).of([0, 1]);
+  t.is(matching.bytes, before);
+});
+
+test('equal lists of any length have the same hash, even if their stored sizes differ', (t) => {
+  const pairs: readonly (readonly [Value, Value])[] = [
+    [null, null],
+    [true, true],
+    [[], []],
+    [[0], [-0]],
+    [0, -0],
+    [new Map([['', null]]), new Map([['', null]])],
+  ];
+  for (const pair of pairs)
+    for (let rows = 1; rows < 120; rows += 1) {
+      const [one, other] = pair.map((each): Value => Array(rows).fill(Array(100).fill(each)));
+      const { alternatives } = compiled([{ matchers: [{ kind: 'actual', value: one as Value }] }]);
+      const bytes = encodeTuple([other as Value]);
+      const hash = new FieldHashes(bytes, new FieldOffsets().scan(bytes)).of([0]);
+      t.deepEqual(
+        alternatives.map((each) => hashOfPattern(each, [0])),
+        [hash],
+      );
+    }
 });
 
 test('`matching` counts the work of each comparison', (t) => {

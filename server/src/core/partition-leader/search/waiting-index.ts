@@ -6,7 +6,7 @@ import {
   type CompiledPattern,
   FieldHashes,
   type FieldOffsets,
-  hash32,
+  hashOfKey,
   hashOfPattern,
   MATCHES,
   matching,
@@ -156,7 +156,7 @@ function lookupOf(pattern: CompiledPattern): Lookup | undefined {
   if (fields.length > 0) return { fields, hashes: [hashOfPattern(pattern, fields)] };
   for (const [field, matcher] of pattern.matchers.entries())
     if (matcher.kind === 'any-of')
-      return { fields: [field], hashes: matcher.keys.map((key) => hash32(key)) };
+      return { fields: [field], hashes: matcher.keys.map((key) => hashOfKey(key)) };
   return undefined;
 }
 

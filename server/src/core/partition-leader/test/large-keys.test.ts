@@ -52,10 +52,10 @@ function withLargeKeys(...more: readonly number[]): {
 }
 
 /** How many keys a function encodes. */
-function countKeys(run: () => void): number {
+function countKeys(run: () => void, size = keyBytes): number {
   const before = matching.bytes;
   run();
-  return Math.round((matching.bytes - before) / keyBytes);
+  return Math.round((matching.bytes - before) / size);
 }
 
 test('a new queue reads the running jobs in slices, and admits no job until it knows all [7.8]', (t) => {
@@ -101,14 +101,21 @@ test('a job that changes while a queue counts the running ones keeps to the limi
 });
 
 test('waiting takes are compared with the large heads of ordered keys only up to a limit [7.10]', (t) => {
-  const { group, ids } = withLargeKeys();
+  // Even larger keys are not read for their hash.
+  const size = 30_000;
+  const group = newGroup(1, { comparedBytesMax: 8 * size });
   const session = withSession(group);
   define(group, 'job', { isOrdered: true });
+  const write = (_: unknown, at: number) => put(group, newTuple('job', `${at}`.padEnd(size)));
+  const ids = Array.from({ length: jobCount }, write).flat();
   for (let key = 1; key <= 1_000; key += 1)
     group.receive(1, take(group, operation(session, key), template('job', key)));
   while (group.leader?.hasSlices) group.settle();
   const cancel = { kind: 'cancel', operation: undefined, space: testSpace } as const;
-  const count = countKeys(() => applyDirectly(group, { ...cancel, tuple: ids[0] as TupleId }));
+  const count = countKeys(
+    () => applyDirectly(group, { ...cancel, tuple: ids[0] as TupleId }),
+    size,
+  );
   t.true(count > 0 && count < jobCount / 2, `${count} keys`);
 });
 
