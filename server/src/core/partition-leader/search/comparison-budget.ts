@@ -25,3 +25,6 @@ export const rowBytes = 64;
 
 /** Looking up a key, or planning a change, costs as much as comparing this many bytes. */
 export const lookupBytes = 256;
+
+/** A tuple in an answer costs as much as comparing this many bytes: it is copied, encoded, and perhaps watched and held. */
+export const answerRowBytes = 2_048;

@@ -31,6 +31,7 @@ import {
   transaction,
   union,
   withSession,
+  write,
 } from '../../test/testing-bed.ts';
 
 /** A tuple with 20,000 values in nested lists. */
@@ -310,4 +311,42 @@ test('large changes with long searches do not block changes that wait for an ent
     group.receive(4, mutate(group, operation(session, at), change));
   }
   t.deepEqual(group.take('rejected'), []);
+});
+
+test('reads of many tuples that continue together are answered a few per turn [2.14]', (t) => {
+  const rows = union([['row', any]]);
+  const tuples = Array.from({ length: 1_000 }, (_, at) => newTuple('row', at));
+  const afterConflict = { age: 1, conflicts: 1, changes: [], takes: false };
+  const kinds = [{}, { transaction: afterConflict }];
+  for (const kind of kinds) {
+    const group = newGroup();
+    // All reads wait for this entry.
+    group.receive(3, write(group, undefined, ...tuples));
+    for (let call = 1; call <= 100; call += 1)
+      group.receive(3, read(call, rows, { query: query(rows, { max: 1_000 }), ...kind }));
+    const answered: number[] = [];
+    do {
+      group.commit(1);
+      answered.push(group.take('found').length);
+    } while (group.leader?.hasSlices === true);
+    t.true(Math.max(...answered) <= 10, `${JSON.stringify(kind)}: ${answered.join()}`);
+    t.is(
+      answered.reduce((sum, count) => sum + count),
+      100,
+    );
+  }
+});
+
+test('waiting calls find values of any length', (t) => {
+  const group = newGroup();
+  const values = [10, 4_000, 5_000, 100_000].map((length) => 'x'.repeat(length));
+  for (const [at, value] of values.entries()) {
+    group.receive(3, read(2 * at + 1, union([[any, value]])));
+    group.receive(3, read(2 * at + 2, union([[any, { kind: 'any-of', values: [1, value] }]])));
+  }
+  for (const [at, value] of values.entries()) {
+    put(group, newTuple('job', value));
+    const calls = group.take('found').map(({ call }) => call);
+    t.deepEqual(calls.sort(), [2 * at + 1, 2 * at + 2]);
+  }
 });

@@ -41,7 +41,7 @@ import {
   withSession,
   write,
 } from '../../test/testing-bed.ts';
-import { rowBytes } from '../comparison-budget.ts';
+import { answerRowBytes, rowBytes } from '../comparison-budget.ts';
 
 const offsets = new FieldOffsets();
 const upTo = (value: number): Template => template(any, range(0, value));
@@ -304,7 +304,7 @@ test('a sorted read looks only at the range of its field [3.42]', (t) => {
     search();
     const { found, bytes } = search();
     t.deepEqual(found, isDescending ? ids.slice(500, 505).reverse() : ids.slice(500, 505));
-    t.true(bytes < 30 * rowBytes, `${bytes / rowBytes} rows`);
+    t.true(bytes < 30 * rowBytes + 5 * answerRowBytes, `${bytes / rowBytes} rows`);
   }
 });
 
