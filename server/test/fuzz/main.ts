@@ -18,10 +18,15 @@ import { FuzzSearch } from './search.ts';
 const stretchMsAim = 100;
 /** The search fails above this. It seeks the worst case, and a garbage collection can add to any stretch. */
 const stretchMsMax = 500;
-/** How much a user with a quota of 2 MB may make a node grow, in MB. */
-const growthMbMax = 100;
-/** How long a write of another user may take meanwhile, in ms. The attackers use the same cores. */
-const waitMsMax = 1_000;
+/** What a user with a quota of 2 MB may do to a node that has just started. */
+const harmMax = {
+  /** The attacks need up to 100 MB. In Node.js 24, V8 can take another 30 MB while it compiles the code. */
+  growthMb: 150,
+  /** On a slow machine, one turn and a full garbage collection take up to 200 ms. */
+  stretchMs: 250,
+  /** For a write of another user. At first, the attackers and V8's compiler compete with the node for the cores. */
+  waitMs: 2_000,
+};
 
 interface Options {
   readonly minutes: string;
@@ -123,7 +128,10 @@ async function runHostile({ minutes, seed, hostile = true }: Options): Promise<b
     Number(minutes) * 60_000,
   );
   const hasFailed =
-    growthMb > growthMbMax || stretchMs > stretchMsAim || waitMs > waitMsMax || errors.length > 0;
+    growthMb > harmMax.growthMb ||
+    stretchMs > harmMax.stretchMs ||
+    waitMs > harmMax.waitMs ||
+    errors.length > 0;
   say(
     `hostile user with seed ${seed}: the node grew by ${growthMb} MB, and used up to ${stretchMs} ms of CPU time at a stretch; the other user waited up to ${waitMs} ms, and saw ${errors[0] ?? 'no error'}${hasFailed ? '; FAILED' : ''}`,
   );
