@@ -358,6 +358,7 @@ export class Leader implements RowObserver {
    * Call it about every 100 ms, under load more often, and when `dueInMs` has passed. See `rests`.
    */
   tick(): void {
+    beginWork(this.#context.limits);
     this.#historyLimits.refresh();
     this.#takes.tick();
     this.#housekeeping.tick();

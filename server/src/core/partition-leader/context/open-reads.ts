@@ -256,6 +256,7 @@ export class OpenReads implements RowObserver {
     for (const [tuple, waking] of this.#waking)
       if (waking.atMs <= nowMs && !this.#wakeMore(state.tuples.rowOf(tuple), waking))
         this.#waking.delete(tuple);
+    this.#invalidateSkipped();
     if (this.#all.size === 0) state.tuples.observers.delete(this);
   }
 
@@ -329,6 +330,10 @@ export class OpenReads implements RowObserver {
       const waking = { atMs: 0, count: 1, counterMax: this.#counter };
       if (this.#wakeMore(row, waking)) this.#waking.set(tuples.idOf(row), waking);
     }
+    this.#invalidateSkipped();
+  }
+
+  #invalidateSkipped(): void {
     for (const read of this.#skipped) this.#invalidate(read);
     this.#skipped.clear();
   }

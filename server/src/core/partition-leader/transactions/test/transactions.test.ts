@@ -10,7 +10,7 @@ import {
 import test from 'ava';
 import { present } from '../../../../base/assert.ts';
 import type { TupleId } from '../../../../base/ids.ts';
-import { agesPerMs } from '../../../../base/limits.ts';
+import { agesPerMs, type StateLimits } from '../../../../base/limits.ts';
 import type { Query, Reading, RequestedPart } from '../../../../schema/gen/coordination.ts';
 import type { ReadId } from '../../../../schema/gen/log.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
@@ -554,6 +554,33 @@ test('T9: waiting transactions that exceed the memory for reads do not wake each
   t.deepEqual(answers(here), []);
   pass(5_000, here);
   t.true(answers(here).includes('1 CONFLICT'));
+});
+
+/** Twenty transactions wait for a job. The only job wakes the first one, which leaves it. */
+function leftJob(limits: Partial<StateLimits> = {}): TestingPartition {
+  const here = newGroup(1, limits);
+  for (let call = 1; call <= 20; call += 1) {
+    takeIn(here, query(template('job')), { age: call });
+    const reads = [present(here.take('found')[0]?.read, 'the take has a check')];
+    here.receive(1, { kind: 'validate', call, space: testSpace, age: call, reads, waits: true });
+  }
+  put(here, newTuple('job'));
+  return here;
+}
+
+test('T9: a tuple that stays wakes twice as many transactions, even if another partition has compared much', (t) => {
+  const here = leftJob();
+  t.deepEqual(answers(here), ['1 CONFLICT']);
+  here.pass(40);
+  matching.bytes += here.state.limits.comparedBytesMax;
+  here.pass(10);
+  t.deepEqual(answers(here), ['2 CONFLICT', '3 CONFLICT']);
+});
+
+test('T9: a tuple that stays also wakes the transactions that a tick had no time to compare', (t) => {
+  const here = leftJob({ comparedBytesMax: 200 });
+  pass(500, here);
+  t.is(answers(here).length, 20);
 });
 
 test('searches for increments do not outdate each other forever [15.4]', (t) => {
