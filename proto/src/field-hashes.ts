@@ -7,9 +7,9 @@ import { type CompiledPattern, fixedValue } from './template.ts';
 import { Writer } from './wire.ts';
 
 /** All longer keys have the same hash, so that a large field need not be read. In bytes. */
-const hashedKeyBytesMax = 4_096;
+const hashedKeyBytesMax = 16_384;
 const longKeyHash = 1;
-/** A larger stored value must have a long key: it is at most four times the size of its key. In bytes. */
+/** A stored value is at most 4 times as large as its key, so a larger field has a long key. 8 leaves a margin. */
 const readFieldBytesMax = 8 * hashedKeyBytesMax;
 
 const keys = new Writer(1_024);

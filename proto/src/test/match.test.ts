@@ -121,7 +121,7 @@ test('equal lists of any length have the same hash, even if their stored sizes d
     [new Map([['', null]]), new Map([['', null]])],
   ];
   for (const pair of pairs)
-    for (let rows = 1; rows < 120; rows += 1) {
+    for (let rows = 1; rows < 400; rows += 7) {
       const [one, other] = pair.map((each): Value => Array(rows).fill(Array(100).fill(each)));
       const { alternatives } = compiled([{ matchers: [{ kind: 'actual', value: one as Value }] }]);
       const bytes = encodeTuple([other as Value]);

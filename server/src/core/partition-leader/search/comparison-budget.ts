@@ -26,5 +26,14 @@ export const rowBytes = 64;
 /** Looking up a key, or planning a change, costs as much as comparing this many bytes. */
 export const lookupBytes = 256;
 
-/** A tuple in an answer costs as much as comparing this many bytes: it is copied, encoded, and perhaps watched and held. */
+/** A tuple in an answer costs as much as comparing this many bytes, because it is copied, encoded and watched. */
 export const answerRowBytes = 2_048;
+
+/**
+ * Counts a tuple of an answer, so that loops over many calls pause. The limit for comparisons moves along. Otherwise
+ * waiting takes would lose their order after a large answer.
+ */
+export function countAnswerRow(): void {
+  matching.bytes += answerRowBytes;
+  work.comparedEnd += answerRowBytes;
+}

@@ -5,7 +5,6 @@ import {
   FieldOffsets,
   hash32,
   keyOf,
-  matching,
   type Template,
 } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
@@ -43,7 +42,7 @@ import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admiss
 import { olderThan } from '../context/holds.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead, ReadSet } from '../context/open-reads.ts';
-import { answerRowBytes, rowBytes } from '../search/comparison-budget.ts';
+import { countAnswerRow, rowBytes } from '../search/comparison-budget.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import type { RowFilter } from '../search/walk.ts';
@@ -589,7 +588,7 @@ export class TransactionReads {
 
   #describe(seen: Seen): StoredTuple {
     const { state, load } = this.#context;
-    matching.bytes += answerRowBytes;
+    countAnswerRow();
     if (typeof seen === 'number') {
       load.count(seen);
       return described(state, seen);

@@ -14,7 +14,7 @@ import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { answerRowBytes, lookupBytes, rowBytes } from '../search/comparison-budget.ts';
+import { countAnswerRow, lookupBytes, rowBytes } from '../search/comparison-budget.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
 import { WaitingCall } from './waiter.ts';
 
@@ -350,7 +350,7 @@ export class Reads implements RowObserver {
     const { state } = this.#context;
     const { rows } = state.tuples;
     this.#context.load.count(row);
-    matching.bytes += answerRowBytes;
+    countAnswerRow();
     // A copy from a file can be the placeholder for a damaged one.
     if (rows.size(row) < sharedBytesMin || rows.stubBytes(row) > 0) return described(state, row);
     if (this.#copiedAt !== state.appliedIndex) this.forgetCopies();

@@ -33,6 +33,7 @@ import {
   withSession,
   write,
 } from '../../test/testing-bed.ts';
+import { work } from '../comparison-budget.ts';
 
 /** A tuple with 20,000 values in nested lists. */
 function largeTuple(last: Value) {
@@ -51,9 +52,9 @@ function costly(value: Value, prefersFirst = false): Template {
 }
 
 /** Bytes that some work compares. */
-function costOf(work: () => void): number {
+function costOf(run: () => void): number {
   const { bytes } = matching;
-  work();
+  run();
   return matching.bytes - bytes;
 }
 
@@ -337,9 +338,18 @@ test('reads of many tuples that continue together are answered a few per turn [2
   }
 });
 
+test('large answers leave time to compare tuples with waiting takes [3.26]', (t) => {
+  const group = newGroup(1, { comparedBytesMax: 200_000 });
+  const rows = union([['row', any]]);
+  put(group, ...Array.from({ length: 1_000 }, (_, at) => newTuple('row', at)));
+  group.receive(3, read(1, rows, { query: query(rows, { max: 500 }) }));
+  t.is(group.take('found').length, 1);
+  t.true(matching.bytes < work.comparedEnd);
+});
+
 test('waiting calls find values of any length', (t) => {
   const group = newGroup();
-  const values = [10, 4_000, 5_000, 100_000].map((length) => 'x'.repeat(length));
+  const values = [10, 16_000, 17_000, 200_000].map((length) => 'x'.repeat(length));
   for (const [at, value] of values.entries()) {
     group.receive(3, read(2 * at + 1, union([[any, value]])));
     group.receive(3, read(2 * at + 2, union([[any, { kind: 'any-of', values: [1, value] }]])));

@@ -277,8 +277,10 @@ test('no turn scans more rows than a slice, and additional turns follow until al
   group.receive(3, read(2, template(any, 99), { waitEnded: true }));
   t.is(scanned(), 10);
   while (group.leader?.hasSlices === true) {
+    const { length } = group.said;
     group.leader.flush();
-    t.true(scanned() <= 10);
+    const hasFound = group.said.slice(length).some(({ message }) => message.kind === 'found');
+    t.true(scanned() <= 10 + (hasFound ? answerRowBytes / rowBytes : 0));
   }
   t.deepEqual(
     group.take('counted').map((said) => said.count),
