@@ -317,6 +317,8 @@ export class Leader implements RowObserver {
     if (!this.hasSlices) return;
     this.#claims.settle();
     this.#reads.settle();
+    // The reads may have used up the limit, and an index that cannot compare a job is broken.
+    beginWork(limits);
     queues.resume(2 * limits.searchSliceRows * rowBytes);
     this.#takes.resume();
     this.#waitingJobs.resume(limits.searchSliceRows * rowBytes);

@@ -15,6 +15,7 @@ import {
   operation,
   put,
   query,
+  read,
   register,
   type TestingPartition,
   take,
@@ -261,6 +262,23 @@ test('takes of single jobs, and many other templates, do not end the fair sharin
   }
   bed.add('c');
   t.is(bed.run(1), 'c');
+});
+
+test('reads that compare much while a template is indexed do not end its fair sharing [7.12]', (t) => {
+  const bed = new Bed();
+  const { group } = bed;
+  bed.add('a', 8_000);
+  bed.add('b', 1, 2_000);
+  // No index helps with this template.
+  const lists = template(any, { kind: 'list-of', matcher: any }, any);
+  for (let call = 1; call <= 100; call += 1)
+    group.receive(2, read(call, lists, { query: query(lists, { max: 2 }) }));
+  while (group.leader?.hasSlices) group.leader.flush();
+  const wanted = template('job', any, { kind: 'range', lower: { value: 2_000 } });
+  bed.ask(wanted);
+  put(group, newTuple('news', [], 0));
+  t.deepEqual(bed.got().map(tenantOf), ['a']);
+  t.is(bed.run(1, { wanted }), 'b');
 });
 
 test('a tenant with a weight gets that many times the share of the others [7.11]', (t) => {
