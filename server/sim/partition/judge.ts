@@ -20,6 +20,20 @@ export interface AtRest {
   readonly isLost: (node: ClusterNode) => boolean;
 }
 
+/** How many entries the members of these partitions lack, in all. */
+export function lagOf(cluster: Cluster, partitions: readonly PartitionId[]): number {
+  let lag = 0;
+  for (const partition of partitions) {
+    const leader = cluster.leaderOf(partition)?.host?.replicaOf(partition);
+    if (leader === undefined) continue;
+    for (const member of membersOf(leader.configuration)) {
+      const replica = cluster.nodeOf(partition, member)?.host?.replicaOf(partition);
+      if (replica?.id === member) lag += Math.max(0, leader.committed - replica.committed);
+    }
+  }
+  return lag;
+}
+
 /** All members have applied the same entries and have the same state. */
 export function judgeAtRest(rest: AtRest): void {
   for (const partition of rest.partitions) judgePartition(rest, partition);

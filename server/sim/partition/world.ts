@@ -26,7 +26,7 @@ import { Cluster } from './cluster.ts';
 import type { ClusterNode } from './cluster-node.ts';
 import { inflict } from './faults.ts';
 import { Gateways } from './gateways.ts';
-import { judgeAtRest } from './judge.ts';
+import { judgeAtRest, lagOf } from './judge.ts';
 import { Machines } from './machines.ts';
 import { PartitionMembership } from './membership.ts';
 import { Onlookers } from './onlookers.ts';
@@ -45,6 +45,8 @@ import { Wires } from './wires.ts';
 const bootstrapMs = 30_000;
 /** Time without faults before the final checks: longer than any lease and back-off. */
 const settleMs = 20_000;
+/** Replicas that lack more entries than these after the quiet phase get more time. */
+const lagMax = 20;
 /** Programs that work without a session. */
 const callers = 2;
 /** Events between two checks of the invariants of all replicas. */
@@ -451,6 +453,7 @@ export class ClusterWorld {
     // With many partitions, the trial takes longer than the run.
     if (this.random.chance(1, this.partitions.length > 8 ? 8 : 2)) await this.#tryRoom();
     await drainOutboxes(this.#scheduler, () => this.#seen());
+    await this.#awaitFollowers();
     if (this.record.hasFailed) return;
     this.record.recorder.quiet();
     await this.#scheduler.run(this.#scheduler.nowUs + 1_000_000);
@@ -469,6 +472,22 @@ export class ClusterWorld {
     judgePlacement(this.#meshed.cluster, record, isLost);
     this.#meshed.spaces.judge();
     this.#meshed.splits.judge();
+  }
+
+  /**
+   * Continues the run while replicas are far behind and get closer. With a window of a few hundred bytes, that can
+   * outlast the quiet phase. A replica that is stuck ends the wait.
+   */
+  async #awaitFollowers(): Promise<void> {
+    const scheduler = this.#scheduler;
+    for (let lag = lagOf(this.cluster, this.partitions); lag > lagMax; ) {
+      await scheduler.run(scheduler.nowUs + settleMs * 1000, () => this.record.hasFailed);
+      const before = lag;
+      lag = lagOf(this.cluster, this.partitions);
+      if (lag >= before) return;
+      // A move can continue only now.
+      if (lag <= lagMax) await scheduler.run(scheduler.nowUs + settleMs * 1000);
+    }
   }
 
   /** Fills disks without any other fault; then all replicas catch up once more. */
