@@ -28,6 +28,8 @@ const seedsMax = 1_000;
 /** Seeds for the bare Raft core, each of which takes a hundredth of the time. */
 const raftSeedsMax = 10_000;
 const secondsDefault = 900;
+/** A search looks at the time only between seeds, and one seed can take over a minute. */
+const lastSeedSecondsMax = 300;
 
 /** Seeds that took long to find, by world and profile. They reach rare paths, so they often kill other mutants. */
 const rareSeeds = new Map<string, number[]>();
@@ -218,7 +220,11 @@ async function runNode(
     errors += bytes.toString();
   });
   // Ends a mutant that hangs, for example in an endless loop.
-  const stop = setTimeout(() => child.kill('SIGKILL'), (seconds + 60) * 1000);
+  const secondsMax = seconds + lastSeedSecondsMax;
+  const stop = setTimeout(() => {
+    errors += `\nstill running after ${secondsMax} s`;
+    child.kill('SIGKILL');
+  }, secondsMax * 1000);
   await new Promise((resolve) => child.on('close', resolve));
   clearTimeout(stop);
   return { output, errors };
