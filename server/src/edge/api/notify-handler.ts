@@ -270,7 +270,8 @@ class Subscription implements SendAway {
 }
 
 function requestOf(request: contract.NotifyRequest): Omit<NotifyRequest, 'unreadable'> {
-  const { space, template, kinds, from, seen, states, failed } = request;
+  const { space, template, from, seen, states, failed } = request;
+  const kinds = [...new Set(request.kinds)];
   const follows = kinds.length === 0 || kinds.some((kind) => kind !== EventKind.PRESENT);
   return {
     space: spaceOf(space),

@@ -68,6 +68,9 @@ export interface PlacedTuple {
   readonly tuple: NewTuple;
 }
 
+/** From this size, compiling a template again costs much more than remembering it, in bytes. */
+const largeTemplateBytes = 16_384;
+
 /** A space in one layout of the partitions, with its compiled routing. */
 export class RoutedSpace {
   readonly clusterId: string;
@@ -79,6 +82,8 @@ export class RoutedSpace {
   readonly #offsets: FieldOffsets = new FieldOffsets();
   /** Those of templates with several partitions. Finding them costs more than the rest of a take. */
   readonly #spreadTargets = new WeakMap<Template, Target>();
+  /** Those of large templates, by the bytes in their request. Several steps of a call ask for them. */
+  readonly #largeTargets = new WeakMap<Uint8Array, { target: Target; lasts: boolean }>();
 
   constructor(record: SpaceRecord, map: Pick<MapView, 'clusterId' | 'lineage'>) {
     this.clusterId = map.clusterId;
@@ -131,6 +136,15 @@ export class RoutedSpace {
    * share the compiled one.
    */
   target(template: Uint8Array, field: string, lasts = false): Target | Failure {
+    if (template.length < largeTemplateBytes) return this.#findTarget(template, field, lasts);
+    const known = this.#largeTargets.get(template);
+    if (known !== undefined && (known.lasts || !lasts)) return known.target;
+    const target = this.#findTarget(template, field, lasts);
+    if (!isFailure(target)) this.#largeTargets.set(template, { target, lasts });
+    return target;
+  }
+
+  #findTarget(template: Uint8Array, field: string, lasts: boolean): Target | Failure {
     const compiled = templates.compiled({ bytes: template, start: 0, end: template.length }, lasts);
     if (isProblem(compiled)) return rejectedArgument(compiled, field);
     const known = this.#spreadTargets.get(compiled);
