@@ -1,5 +1,11 @@
 import { once } from 'node:events';
-import { type AddressInfo, connect as connectSocket, createServer, type Socket } from 'node:net';
+import {
+  type AddressInfo,
+  connect as connectSocket,
+  createServer,
+  type Server,
+  type Socket,
+} from 'node:net';
 import { status as codes, credentials } from '@grpc/grpc-js';
 import { DescribeSpaceRequest, NotifyResponse } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
@@ -275,20 +281,22 @@ test('a connection that was given up does not keep trying, unlike others', async
   other.waitForReady(Number.POSITIVE_INFINITY, quiet);
   const over = firstServer([`127.0.0.1:${ports[0]}`], dialer, 200, quiet);
   t.like(await t.throwsAsync(over), { reason: 'CONNECTION_LOST' });
-  const attempts = new Map<number, number>();
-  await new Promise<void>((resolve) => {
-    for (const port of ports) {
-      const listener = createServer((socket) => {
-        socket.destroy();
-        attempts.set(port, (attempts.get(port) ?? 0) + 1);
-        if (attempts.get(ports[1]) === 2) resolve();
-      });
-      listener.listen(port, '127.0.0.1');
-      t.teardown(() => listener.close());
-    }
-  });
-  // grpc-js completes the attempt for which it was just waiting.
-  t.true((attempts.get(ports[0]) ?? 0) <= 1, `${attempts.get(ports[0])}`);
+  const listen = (port: number): Server => {
+    const listener = createServer((socket) => socket.destroy()).listen(port, '127.0.0.1');
+    t.teardown(() => listener.close());
+    return listener;
+  };
+  const [givenUp, kept] = [listen(ports[0]), listen(ports[1])];
+  const twoAttempts = async (): Promise<void> => {
+    await once(kept, 'connection');
+    await once(kept, 'connection');
+  };
+  // For each client that `firstServer` has closed, grpc-js completes the attempt for which it was waiting.
+  await twoAttempts();
+  let lateAttempts = 0;
+  givenUp.on('connection', () => (lateAttempts += 1));
+  await twoAttempts();
+  t.is(lateAttempts, 0);
 });
 
 test('a failed call that only reads is always definite', async (t) => {
