@@ -222,7 +222,7 @@ export const limits = {
   searchSliceRows: 1_000,
   /**
    * How many bytes of lists, records and other long values a leader compares for one message, log
-   * entry or flush. A tuple counts as at least 64, and so does a waiting call that it is compared with.
+   * entry or step of a flush. A tuple counts as at least 64, and so does a waiting call that it is compared with.
    * This takes 10 to 20 ms. Searches that need more continue in slices. It also limits how many tuples
    * the woken reads get at once (`answerRowBytes`).
    */

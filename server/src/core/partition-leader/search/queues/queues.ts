@@ -23,8 +23,11 @@ import type { DefinitionSource } from './queued-definitions.ts';
 import { QueuedDefinitions } from './queued-definitions.ts';
 import { TemplateIndex } from './template-index.ts';
 
-/** Adding a job to a queue costs as much as comparing this many bytes. */
-const addBytes = 2 * rowBytes;
+/**
+ * Adding a job to a queue costs as much as comparing this many bytes. A slice then adds 250 jobs, in about
+ * 1 ms. It must be that short, because a call waits for several slices, and the first ones run in cold code.
+ */
+const addBytes = 8 * rowBytes;
 /** A template with up to this many candidates gets an index only for the present take. */
 const fewRowsMax = 64;
 /** Maximum number of lasting indexes for the templates of a space. Each new job is compared with them. */

@@ -332,6 +332,17 @@ test('a take with an order waits until a new leader has built its queue [3.39, 7
   }
 });
 
+test('a new definition adds at most 250 jobs to its queue in each turn [7.12]', (t) => {
+  const group = newGroup(1);
+  for (const key of [1, 2, 3])
+    put(group, ...Array.from({ length: 1_000 }, () => newTuple('job', key)));
+  define(group, 'job', { isOrdered: true });
+  let turns = 0;
+  for (; group.leader?.hasSlices; turns += 1) group.leader.flush();
+  // `define` has run the first turn.
+  t.true(turns + 1 >= 3_000 / 250, `${turns} more turns`);
+});
+
 /** A queue with one job at a time for each key, and a backlog `['job', 0, place]` whose first job is claimed. */
 function withBacklog(limit: 'perKey' | 'total') {
   const group = newGroup(1, { searchSliceRows: 30, tupleIndexRowsMin: 10_000 });
