@@ -454,6 +454,8 @@ export class World {
     this.#disk.faults.slowSync = 0;
     await this.#scheduler.run(this.#scheduler.nowUs + settleMs * 1000);
     await this.#shop.settle();
+    // The trials of the bank measure times, and their outcomes would wait behind a backlog.
+    await drainOutboxes(this.#scheduler, () => this.#node.seen());
     await this.#bank.settle();
     await drainOutboxes(this.#scheduler, () => this.#node.seen());
     this.#record.recorder.quiet();

@@ -449,6 +449,8 @@ export class ClusterWorld {
     // The run may have stopped early, when open calls had no time to end.
     if (this.record.hasFailed) return;
     await this.#shop.settle();
+    // The trials of the bank measure times, and their outcomes would wait behind a backlog.
+    await drainOutboxes(this.#scheduler, () => this.#seen());
     await this.#bank.settle();
     // With many partitions, the trial takes longer than the run.
     if (this.random.chance(1, this.partitions.length > 8 ? 8 : 2)) await this.#tryRoom();
