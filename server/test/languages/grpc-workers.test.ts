@@ -22,8 +22,8 @@ const jobsPerKill = 1_000;
 const jobs = ['sleep', m.int, m.int] as const;
 const results = ['slept', m.int] as const;
 
-/** Returns the path of the program. */
-async function buildGo(t: ExecutionContext): Promise<string> {
+/** Builds a folder of the examples, and returns the path of the program. */
+async function buildGo(t: ExecutionContext, folder = 'go'): Promise<string> {
   const path = mkdtempSync(join(tmpdir(), 'tuplet-go-'));
   t.teardown(() => rmSync(path, { recursive: true }));
   mkdirSync(`${path}/src`);
@@ -37,7 +37,7 @@ async function buildGo(t: ExecutionContext): Promise<string> {
     GOPATH: `${path}:/usr/share/gocode`,
     GOFLAGS: '',
   };
-  await execute('go', ['build', '-o', `${path}/worker`], { env, cwd: join(examples, 'go') });
+  await execute('go', ['build', '-o', `${path}/worker`], { env, cwd: join(examples, folder) });
   return `${path}/worker`;
 }
 
@@ -97,6 +97,40 @@ for (const [language, build] of Object.entries(builds)) {
     },
   );
 }
+
+test.serial('sellers in Go wait for stock, and never sell more than there is', async (t) => {
+  const program = await buildGo(t, 'go/sale');
+  const cluster = await ServerCluster.start(3, { arguments: ['--partitions=4'] });
+  t.teardown(() => cluster.dispose());
+  await using client = await connect(cluster.url());
+  const space = client.space('default');
+  const sellers = cluster.nodes.map(({ address }) =>
+    spawn(program, [address], { stdio: 'ignore' }),
+  );
+  t.teardown(() => {
+    for (const seller of sellers) seller.kill('SIGKILL');
+  });
+  const orders = ['order', m.int, m.string, m.int] as const;
+  /** Waits until so many orders are left at most, and none of them is ready or running. */
+  const booksAt = async (ordersMax: number) => {
+    const active = () => space.count(orders, { states: ['ready', 'claimed'] });
+    while ((await space.count(orders)) > ordersMax || (await active()) > 0) await pause(50);
+    const stock = await space.readIfExists(['stock', 'book', m.int]);
+    const sold = await space.count(['sold', m.int]);
+    return { orders: await space.count(orders), sold, left: stock?.[2] };
+  };
+
+  await space.writeMany(Array.from({ length: 60 }, (_, id) => ['order', id, 'book', 3]));
+  t.deepEqual(await booksAt(60), { orders: 60, sold: 0, left: undefined });
+
+  await space.put(['stock', 'book', 100]);
+  t.deepEqual(await booksAt(27), { orders: 27, sold: 33, left: 1 });
+
+  await space.put(['stock', 'book', 81]);
+  await cluster.nodes[0]?.kill();
+  await cluster.nodes[0]?.restart();
+  t.deepEqual(await booksAt(0), { orders: 0, sold: 60, left: 0 });
+});
 
 test('the workers in Go and Rust have at most 40 lines', (t) => {
   for (const file of ['go/worker.go', 'rust/src/worker.rs'])
