@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { t as m } from '@tuplet/client';
+import { t as m, metaOf } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { ServerCluster } from '../cluster/server-cluster.ts';
 import { connect } from '../patient-client.ts';
@@ -111,25 +111,30 @@ test.serial('sellers in Go wait for stock, and never sell more than there is', a
     for (const seller of sellers) seller.kill('SIGKILL');
   });
   const orders = ['order', m.int, m.string, m.int] as const;
-  /** Waits until so many orders are left at most, and none of them is ready or running. */
-  const booksAt = async (ordersMax: number) => {
+  /** Waits until at most `ordersMax` orders remain, and none is ready or claimed. */
+  const settledTotals = async (ordersMax: number) => {
     const active = () => space.count(orders, { states: ['ready', 'claimed'] });
     while ((await space.count(orders)) > ordersMax || (await active()) > 0) await pause(50);
     const stock = await space.readIfExists(['stock', 'book', m.int]);
     const sold = await space.count(['sold', m.int]);
-    return { orders: await space.count(orders), sold, left: stock?.[2] };
+    const waiting = await space.readMany(orders, { states: ['delayed'] });
+    const failed = waiting.filter((order) => metaOf(order)?.failures).length;
+    return { waiting: waiting.length, failed, sold, left: stock?.[2] };
   };
 
   await space.writeMany(Array.from({ length: 60 }, (_, id) => ['order', id, 'book', 3]));
-  t.deepEqual(await booksAt(60), { orders: 60, sold: 0, left: undefined });
+  t.deepEqual(await settledTotals(60), { waiting: 60, failed: 0, sold: 0, left: undefined });
 
   await space.put(['stock', 'book', 100]);
-  t.deepEqual(await booksAt(27), { orders: 27, sold: 33, left: 1 });
+  t.deepEqual(await settledTotals(27), { waiting: 27, failed: 0, sold: 33, left: 1 });
 
+  // Each seller loses its stream, and must open another.
+  for (const node of cluster.nodes) {
+    await node.kill();
+    await node.restart();
+  }
   await space.put(['stock', 'book', 81]);
-  await cluster.nodes[0]?.kill();
-  await cluster.nodes[0]?.restart();
-  t.deepEqual(await booksAt(0), { orders: 0, sold: 60, left: 0 });
+  t.deepEqual(await settledTotals(0), { waiting: 0, failed: 0, sold: 60, left: 0 });
 });
 
 test('the workers in Go and Rust have at most 40 lines', (t) => {

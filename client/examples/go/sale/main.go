@@ -1,4 +1,4 @@
-// Sells from a stock, 8 orders at a time. The arguments are the addresses of the nodes.
+// Fills orders from stock, 8 at a time. The arguments are the addresses of the nodes.
 package main
 
 import (
@@ -33,7 +33,13 @@ func orders() *pb.Template {
 	return &pb.Template{Alternatives: []*pb.Pattern{{Matchers: []*pb.Matcher{tag, anyInt, anyString, anyInt}}}}
 }
 
-// sellAt works through one node, until that fails.
+// stockDefinition declares ["stock", item, left], with one tuple for each item.
+func stockDefinition() *pb.Definition {
+	fields := []*pb.FieldDefinition{{Name: "item", Kind: pb.Kind_KIND_STRING}, {Name: "left", Kind: pb.Kind_KIND_INT}}
+	return &pb.Definition{Tags: []*pb.Value{text("stock")}, Fields: fields, KeyFields: []string{"item"}, Unique: true}
+}
+
+// sellAt runs a worker on one node until the stream fails.
 func sellAt(address string) error {
 	connection, err := grpc.Dial(address, grpc.WithInsecure())
 	if err != nil {
@@ -42,8 +48,7 @@ func sellAt(address string) error {
 	defer connection.Close()
 	ctx := context.Background()
 	grid := pb.NewGridServiceClient(connection)
-	stock := &pb.Definition{Tags: []*pb.Value{text("stock")}, KeyFields: []string{"1"}, Unique: true}
-	if _, err := grid.Define(ctx, &pb.DefineRequest{Space: space, Definition: stock}); err != nil {
+	if _, err := grid.Define(ctx, &pb.DefineRequest{Space: space, Definition: stockDefinition()}); err != nil {
 		return err
 	}
 	stream, err := pb.NewWorkerServiceClient(connection).Work(ctx)
@@ -56,6 +61,9 @@ func sellAt(address string) error {
 
 func main() {
 	nodes := os.Args[1:]
+	if len(nodes) == 0 {
+		log.Fatal("usage: sale HOST:PORT...")
+	}
 	for attempt := 0; ; attempt++ {
 		log.Print(sellAt(nodes[attempt%len(nodes)]))
 		time.Sleep(time.Second)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"log"
 	"math/rand"
 	"sync"
 	"sync/atomic"
@@ -9,11 +10,14 @@ import (
 
 	pb "github.com/tuplet/tuplet/gen/go/tuplet/v1"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// A handler reads with tx, and returns the report that commits the job or makes it wait.
-// It runs again after each conflict.
+// A handler passes tx to each read, and returns a report that completes or suspends the job.
+// It runs again after a conflict, so it must have no side effects. If it returns an error, or the
+// server rejects a change (CONDITION_FAILED, KEY_EXISTS), the job fails, and is retried later.
 type handler func(ctx context.Context, grid pb.GridServiceClient, job *pb.Assignment, tx *pb.Transaction) (*pb.Report, error)
 
 // A worker runs the jobs of one stream as transactions.
@@ -38,6 +42,9 @@ func (w *worker) serve(start *pb.WorkStart) error {
 		if response.Ping != 0 {
 			w.send(&pb.WorkRequest{Pong: response.Ping})
 		}
+		for _, warning := range response.Warnings {
+			log.Print(warning)
+		}
 		for _, job := range response.Jobs {
 			go w.run(job)
 		}
@@ -49,27 +56,40 @@ func (w *worker) serve(start *pb.WorkStart) error {
 	}
 }
 
-// run repeats a job's transaction until it has no conflict. After other errors, the job fails,
-// and the server retries it.
+// run completes or suspends a job. After an error, it returns the job to the space.
 func (w *worker) run(job *pb.Assignment) {
-	tx := &pb.Transaction{Id: uint64(time.Now().UnixMilli()*1024 + rand.Int63n(1024))}
-	for ; ; tx.Conflicts++ {
-		report, err := w.handle(w.stream.Context(), w.grid, job, tx)
+	err := w.transact(job)
+	if err == nil {
+		return
+	}
+	log.Printf("job %d: %v", job.Stored.TupleId, err)
+	settle := &pb.Settlement{Claim: job.Claim}
+	if isTemporary(err) {
+		// The pause is random, so that two jobs do not wait for each other again.
+		pause := durationpb.New(time.Duration(rand.Int63n(int64(time.Second))))
+		settle.Action = &pb.Settlement_Release{Release: &pb.ClaimRelease{RetryIn: pause}}
+	} else {
+		settle.Action = &pb.Settlement_Fail{Fail: &pb.ClaimFailure{Reason: err.Error()}}
+	}
+	w.send(&pb.WorkRequest{Reports: []*pb.Report{{Settle: settle}}})
+}
+
+// transact runs the handler and sends its report, until there is no conflict.
+func (w *worker) transact(job *pb.Assignment) error {
+	// Older transactions go first, so all attempts have the same id.
+	id := uint64(time.Now().UnixMilli()*1024 + rand.Int63n(1024))
+	for conflicts := uint32(0); ; conflicts++ {
+		report, err := w.handle(w.stream.Context(), w.grid, job, &pb.Transaction{Id: id, Conflicts: conflicts})
 		if err == nil {
 			err = w.report(report)
 		}
-		if err == nil {
-			return
-		}
-		if why := reason(err); why != "CONFLICT" && why != "TUPLE_BUSY" {
-			fail := &pb.Settlement_Fail{Fail: &pb.ClaimFailure{Reason: err.Error()}}
-			w.send(&pb.WorkRequest{Reports: []*pb.Report{{Settle: &pb.Settlement{Claim: job.Claim, Action: fail}}}})
-			return
+		if reason(err) != "CONFLICT" {
+			return err
 		}
 	}
 }
 
-// report sends a report, and waits for its outcome.
+// report sends a report, again if the server asks for that, and returns its outcome.
 func (w *worker) report(report *pb.Report) error {
 	report.Id = w.lastID.Add(1)
 	for {
@@ -92,6 +112,12 @@ func (w *worker) send(request *pb.WorkRequest) {
 	w.sending.Lock()
 	defer w.sending.Unlock()
 	w.stream.Send(request) // If it fails, Recv returns the error.
+}
+
+// isTemporary reports whether an error is not the job's fault, and should not count as its failure.
+func isTemporary(err error) bool {
+	code := status.Code(err)
+	return code == codes.Unavailable || code == codes.ResourceExhausted || reason(err) == "TUPLE_BUSY"
 }
 
 // reason returns Tuplet's name for an error, or "".
