@@ -59,7 +59,7 @@ func (w *worker) serve(start *pb.WorkStart) error {
 // run completes or suspends a job. After an error, it returns the job to the space.
 func (w *worker) run(job *pb.Assignment) {
 	err := w.transact(job)
-	if err == nil {
+	if err == nil || reason(err) == "CLAIM_LOST" {
 		return
 	}
 	log.Printf("job %d: %v", job.Stored.TupleId, err)
