@@ -117,16 +117,16 @@ test.serial('sellers in Go wait for stock, and never sell more than there is', a
     while ((await space.count(orders)) > ordersMax || (await active()) > 0) await pause(50);
     const stock = await space.readIfExists(['stock', 'book', m.int]);
     const sold = await space.count(['sold', m.int]);
-    const waiting = await space.readMany(orders, { states: ['delayed'] });
-    const failed = waiting.filter((order) => metaOf(order)?.failures).length;
-    return { waiting: waiting.length, failed, sold, left: stock?.[2] };
+    const delayed = await space.readMany(orders, { states: ['delayed'] });
+    const failed = delayed.filter((order) => metaOf(order)?.failures).length;
+    return { orders: await space.count(orders), failed, sold, left: stock?.[2] };
   };
 
   await space.writeMany(Array.from({ length: 60 }, (_, id) => ['order', id, 'book', 3]));
-  t.deepEqual(await settledTotals(60), { waiting: 60, failed: 0, sold: 0, left: undefined });
+  t.deepEqual(await settledTotals(60), { orders: 60, failed: 0, sold: 0, left: undefined });
 
   await space.put(['stock', 'book', 100]);
-  t.deepEqual(await settledTotals(27), { waiting: 27, failed: 0, sold: 33, left: 1 });
+  t.deepEqual(await settledTotals(27), { orders: 27, failed: 0, sold: 33, left: 1 });
 
   // Each seller loses its stream, and must open another.
   for (const node of cluster.nodes) {
@@ -134,7 +134,7 @@ test.serial('sellers in Go wait for stock, and never sell more than there is', a
     await node.restart();
   }
   await space.put(['stock', 'book', 81]);
-  t.deepEqual(await settledTotals(0), { waiting: 0, failed: 0, sold: 60, left: 0 });
+  t.deepEqual(await settledTotals(0), { orders: 0, failed: 0, sold: 60, left: 0 });
 });
 
 test('the workers in Go and Rust have at most 40 lines', (t) => {
