@@ -12,10 +12,14 @@ import {
   type TransactionFunction,
 } from '@tuplet/client';
 import { load, pump, type Transfer, writeBehind } from '@tuplet/postgres';
-import test, { type ExecutionContext } from 'ava';
+import parallel, { type ExecutionContext } from 'ava';
 import { Pool } from 'pg';
 import { type RealTimeNode, startRealTimeNode } from 'tuplet/test/example';
 import { Postgres } from './postgres.ts';
+
+// The server runs in this process, and each call of `psql` blocks it. Tests that run at the same time
+// would use up each other's timeouts.
+const test = parallel.serial;
 
 const hourMs = 3_600_000;
 
@@ -28,8 +32,7 @@ test.before(async () => {
   postgres = new Postgres();
   node = await startRealTimeNode(undefined, 4);
   client = await connect(node.url);
-  // The tests run at the same time, and each write-behind keeps a connection.
-  database = new Pool({ host: postgres.env['PGHOST'] ?? '', user: 'postgres', max: 30 });
+  database = new Pool({ host: postgres.env['PGHOST'] ?? '', user: 'postgres' });
 });
 test.after.always(async () => {
   await client.close();
