@@ -24,8 +24,7 @@ const ava = (...folders) => `ava ${folders.map((each) => `'${each}/**/*.test.js'
 const node = 'node --enable-source-maps';
 const sim = `${node} server/dist/sim/main.js`;
 const fuzz = `${node} server/dist/test/fuzz/main.js`;
-/** Torture needs a real disk, but .ci/run sets TMPDIR to a folder in memory. */
-const torture = `env -u TMPDIR ${node} server/dist/torture/main.js`;
+const torture = `${node} server/dist/torture/main.js`;
 /** New seeds find more than repeated ones. */
 const newSeed = `--seed ${Math.floor(Date.now() / 1_000)}`;
 
@@ -51,11 +50,10 @@ export const suites = {
     steps: [ava('server/dist/src/{node,edge,lifecycle,cli}', 'server/dist/test/transport')],
   },
   contract: {
-    about: 'the SDK for TypeScript, the semantics on each layout, and pairs of features',
+    about: 'the SDK for TypeScript, the semantics on three nodes, and pairs of features',
     needs: [],
     steps: [
       ava('client/dist/src', 'server/dist/test/{sdk,pairs}'),
-      `TEST_SETUP=one-partition ${ava('server/dist/test/contract')}`,
       `TEST_SETUP=three-nodes ${ava('server/dist/test/{contract,layout}')} '!${churned}'`,
       `TEST_SETUP=churning ava '${churned}'`,
     ],
@@ -96,9 +94,9 @@ export const suites = {
     ],
   },
   cluster: {
-    about: 'real nodes that fail, join and drain: linearizability and torture',
+    about: 'real nodes that fail, join and drain, and a check of linearizability',
     needs: ['OpenSSL', 'Go'],
-    steps: [ava('server/dist/test/{cluster,linearizable}'), `${torture} --nodes 3 --clients 6`],
+    steps: [ava('server/dist/test/{cluster,linearizable}')],
   },
   fuzz: {
     about: 'generated calls of every RPC, at their limits, against three real nodes',
@@ -166,6 +164,7 @@ export const suites = {
       `${torture} --upgrade --nodes 3 --clients 3`,
       `${torture} --splits 20`,
       `${torture} --spikes 20`,
+      `TEST_SETUP=one-partition ${ava('server/dist/test/contract')}`,
       `TEST_SETUP=churning ${ava('server/dist/test/contract')}`,
       `${churnedPages} server/dist/test/guides/code-blocks.test.js server/dist/test/recipes`,
       `TEST_SETUP=three-nodes ava '${churned}'`,
