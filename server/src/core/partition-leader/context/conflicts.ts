@@ -25,7 +25,8 @@ export interface SpaceConflicts {
 
 export class Conflicts {
   readonly #context: LeaderContext;
-  readonly #causes = new Map<number, string>();
+  /** By the counter of the read. */
+  readonly #causes = new Map<number, { readonly space: SpaceId; readonly name: string }>();
   readonly #spaces = new Map<SpaceId, SpaceConflicts>();
   #halvedAtMs = 0;
 
@@ -44,8 +45,9 @@ export class Conflicts {
     const { tuples } = state;
     // The stub has the small fields, so this reads no file.
     const bytes = tuples.canSpill(row) ? placeholderOf(tuples.stub(row)) : tuples.bytesOf(row);
-    const name = recordText(state, tuples.rows.space(row), bytes);
-    this.#causes.set(counter, [...name].slice(0, nameLengthMax).join(''));
+    const space = tuples.rows.space(row);
+    const name = [...recordText(state, space, bytes)].slice(0, nameLengthMax).join('');
+    this.#causes.set(counter, { space, name });
     if (this.#causes.size > causesMax) this.#causes.delete(this.#causes.keys().next().value ?? 0);
   }
 
@@ -53,7 +55,10 @@ export class Conflicts {
   count(space: SpaceId, reads: readonly ReadId[]): StoredRejection {
     this.#decay();
     const own = reads.filter(({ leadership }) => leadership === this.#context.leadership);
-    const name = own.map(({ counter }) => this.#causes.get(counter)).find(Boolean);
+    // A client can guess the check of a read in another space.
+    const name = own
+      .map(({ counter }) => this.#causes.get(counter))
+      .find((cause) => cause?.space === space)?.name;
     const conflicts = this.#spaces.get(space) ?? { total: 0, byRecord: new Map() };
     this.#spaces.set(space, conflicts);
     conflicts.total += 1;
