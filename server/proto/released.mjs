@@ -3,7 +3,7 @@
  * running clusters use those. Fields can only be added, with the level from which they exist. For the
  * public API, `buf breaking` does the same.
  */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
 
@@ -40,9 +40,10 @@ export function writeReleased(messages, level) {
 
 /**
  * Returns what is wrong: messages of the last release that have changed, and new parts of them without
- * a level.
+ * a level. Before the first release, anything can change.
  */
 export function problemsOf(messages, levelMax) {
+  if (!existsSync(path)) return [];
   const { level, ...released } = JSON.parse(readFileSync(path, 'utf8'));
   const contents = contentsOf(messages);
   const problems = Object.entries(released)

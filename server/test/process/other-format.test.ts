@@ -1,19 +1,12 @@
 /** Commands reject data of another format, say how to keep it, and change nothing. */
-import {
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import test from 'ava';
 import { dataFormat } from '../../src/base/format-error.ts';
 import { checksum } from '../../src/node/system/checksum.ts';
 import { runCommand } from './command.ts';
+import { describeFiles } from './describe-files.ts';
 
 const format = dataFormat - 1;
 
@@ -24,14 +17,6 @@ function logIdentity(): Buffer {
   bytes.writeUInt32LE(format, 4);
   bytes.writeUInt32LE(checksum(bytes.subarray(0, 28), 0), 28);
   return bytes;
-}
-
-/** The times of folders also show a file that was created and removed. */
-function describeFiles(folder: string): unknown {
-  return ['', ...readdirSync(folder, { recursive: true, encoding: 'utf8' })].map((name) => {
-    const stats = statSync(join(folder, name));
-    return [name, stats.mtimeMs, stats.isFile() && readFileSync(join(folder, name))];
-  });
 }
 
 const serve = 'serve --listen 127.0.0.1:0';
