@@ -6,6 +6,7 @@ import { checkHistory } from './check/check.ts';
 import { type FoundJson, historyOf, type Line, type Violation } from './check/history.ts';
 import { Recorder } from './check/recorder.ts';
 import { bump, type Counts } from './coverage.ts';
+import { judgeLeftovers } from './leftovers.ts';
 import type { Tap } from './tap.ts';
 import { Trace } from './trace.ts';
 import type { PathWatch } from './watch.ts';
@@ -87,17 +88,8 @@ export class RunRecord {
   judge({ seen, tap, watch }: RunEnd): void {
     if (seen === undefined) this.say('liveness', 'some partitions have no leader at the end');
     else {
-      for (const partition of seen.partitions) {
-        const state = seen.stateOfPartition(partition);
-        state.verify();
-        const { count } = state.intents;
-        if (count > 0) this.say('intents', `partition ${partition} still has ${count} intent(s)`);
-        if (state.outbox.count === 0) continue;
-        this.say(
-          'outbox',
-          `partition ${partition} still has ${state.outbox.count} outbox message(s) in its outbox`,
-        );
-      }
+      for (const partition of seen.partitions) seen.stateOfPartition(partition).verify();
+      judgeLeftovers(this, seen);
       tap.compare(seen);
       if (seen.map.lineage.layout > 0) this.recorder.layout(tap.homesIn(seen.map));
       for (const { name } of allSpaces) this.#survey(seen, name);

@@ -1,6 +1,7 @@
 /** The coverage that the runs of the cluster world must reach. */
 import type { Coverage } from '../coverage.ts';
 import { clusterCoverage } from '../partition/coverage.ts';
+import { outagePaths } from './outage.ts';
 import { splitPaths } from './splits.ts';
 
 /**
@@ -68,7 +69,7 @@ const paths: readonly string[] = [
 export const meshCoverage: Coverage = {
   ...clusterCoverage,
   faults: [...clusterCoverage.faults, ...faults].filter((name) => !notOverLinks.includes(name)),
-  paths: [...clusterCoverage.paths, ...byOperators, ...paths, ...splitPaths].filter(
+  paths: [...clusterCoverage.paths, ...byOperators, ...paths, ...splitPaths, ...outagePaths].filter(
     (name) => !notOverLinks.includes(name) && !notByOperators.includes(name),
   ),
 };

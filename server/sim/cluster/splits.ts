@@ -123,6 +123,13 @@ export class Splits {
     });
   }
 
+  /** Asks for one more split, also after the work has ended. */
+  split(): void {
+    const node = this.#cluster.pickAlive();
+    const map = node?.host?.map.cluster;
+    if (node !== undefined && map?.bootstrapped === true) this.#split(node, map);
+  }
+
   /** Counts the changes, and checks that none is left open. Call it at rest. */
   judge(): void {
     const { record } = this.#world;

@@ -1,5 +1,5 @@
 /** Deliberate bugs in merges. Each name begins with its rule in the protocol. See table.ts. */
-import { partition } from './shop-table.ts';
+import { leader, partition } from './shop-table.ts';
 import { killedBy, one } from './split-table.ts';
 import type { Mutant } from './table.ts';
 
@@ -10,6 +10,23 @@ const merge = `${partition}/splits/merge.js`;
 const lineage = `${cluster}/lineage.js`;
 
 export const mergeMutants: readonly Mutant[] = [
+  {
+    ...one(
+      'M5: an intent waits for a home that has merged',
+      `${leader}/transactions/participant.js`,
+      'ports.map.lineage.hasMerged(attempt.home, attempt.leadership)',
+      'false',
+    ),
+    profile: 'outages',
+  },
+  ...killedBy(`${leader}/splits/test/splits.test.js`, [
+    one(
+      'M8: a partition applies the messages for an earlier one with its number',
+      `${leader}/tuples/outbox-delivery.js`,
+      'this.#isForPredecessor(message))',
+      'false)',
+    ),
+  ]),
   ...killedBy(`${cluster}/test/merges.test.js`, [
     one('M1: a child with children merges', lineage, 'parent === split.child ||', ''),
     one('M1: a merge ignores later splits', lineage, 'covers(cut, split.cut)', 'false'),

@@ -38,6 +38,8 @@ export class Machines {
   readonly #jumped = new Set<ClusterNode>();
   /** Nodes that will crash at a later sync. */
   readonly #armed = new Map<ClusterNode, { readonly downMs: number; readonly above: number }>();
+  /** Nodes that do not start until they are switched on. */
+  readonly #off = new Set<ClusterNode>();
   /** Nodes that an operator is stopping, and in which life. */
   readonly #stopping = new Map<ClusterNode, number>();
 
@@ -91,6 +93,17 @@ export class Machines {
     if (node.disk.counts.tornWrites > torn) this.#record.count('crash with torn writes');
     if (this.#settings.base.wallJumps && this.#random.chance(1, 4)) this.#jumpWall(node);
     this.#after(downMs, () => this.boot(node));
+  }
+
+  /** Cuts the power of a machine until `switchOn`. */
+  switchOff(node: ClusterNode): void {
+    this.#off.add(node);
+    this.crash(node, 'power', 0);
+  }
+
+  switchOn(node: ClusterNode): void {
+    this.#off.delete(node);
+    this.boot(node);
   }
 
   /**
@@ -230,7 +243,7 @@ export class Machines {
 
   /** Begins a life as soon as the disk allows it. */
   boot(node: ClusterNode): void {
-    if (node.alive || this.#isOver(node)) return;
+    if (node.alive || this.#off.has(node) || this.#isOver(node)) return;
     this.#record.note(`boot ${node.id}`);
     node.boot().catch((error: unknown) => {
       const name = error instanceof Error ? error.name : '';

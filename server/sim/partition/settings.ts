@@ -80,6 +80,8 @@ export interface ClusterSettings {
   readonly mergePercent: number;
   /** Whether closed partitions are removed at once, so that later splits get their numbers. */
   readonly removesEarly: boolean;
+  /** Whether the work ends with an outage that outlasts every retention. */
+  readonly hasOutage: boolean;
   /** Whether tags have definitions with keys, so that they can split. */
   readonly hasKeys: boolean;
   readonly faultEveryMs: number;
@@ -91,7 +93,8 @@ export interface ClusterSettings {
  * leaders fail. `reads`: reads of many tuples wait while partitions have no leader. `transactions`: the
  * bank is busy while its partitions lose their leaders. `backups`: one snapshot of the cluster after the
  * other, over slow links. `machines`: as `moves`, with several nodes on a machine. `shop`: hardly any other
- * clients, while leaders fail and replicas move. `splits`: partitions split and merge all the time.
+ * clients, while leaders fail and replicas move. `splits`: partitions split and merge all the time. `outages`: a very long
+ * outage, with more nodes than replicas.
  */
 export const clusterProfiles = [
   'moves',
@@ -101,6 +104,7 @@ export const clusterProfiles = [
   'machines',
   'shop',
   'splits',
+  'outages',
 ] as const;
 /** The name of a profile. */
 export type ClusterProfile = (typeof clusterProfiles)[number];
@@ -202,12 +206,44 @@ function forSplits(settings: ClusterSettings, few: ClusterSettings['faults']): C
   };
 }
 
+/** Five nodes with three replicas, and few other faults. Half of these runs have the shop, whose jobs wait. */
+function forOutages(settings: ClusterSettings): ClusterSettings {
+  const { base, faults, wires } = focused(settings, 'transactions');
+  const hasShop = base.seed % 2 === 0;
+  return {
+    ...withSplits(settings, 20),
+    // A wall clock that jumps back would shorten the outage.
+    base: {
+      ...base,
+      workMs: 20_000,
+      thinkMsMax: 200,
+      banks: hasShop ? 2 : 5,
+      clients: hasShop ? 1 : 0,
+      wallJumps: false,
+    },
+    nodes: 5,
+    initialMembers: 5,
+    replicaCount: 3,
+    partitions: 3,
+    wires: { ...wires, delayUsMax: 2_000, lateUsMax: 60_000, lostOneIn: 0 },
+    backupEveryMs: 0,
+    hasShop,
+    hasKeys: true,
+    hasOutage: true,
+    mergePercent: 15,
+    removesEarly: false,
+    faultEveryMs: 8_000,
+    faults,
+  };
+}
+
 const noSplits = {
   splitsMax: 0,
   splitEveryMs: 0,
   mergePercent: 0,
   removesEarly: false,
   hasKeys: false,
+  hasOutage: false,
 };
 
 /** Lets partitions split and merge. Such runs keep the newest level. */
@@ -336,7 +372,9 @@ export function meshSettingsOf(seed: number, profile?: ClusterProfile): ClusterS
   };
   if (profile === 'shop') return onMachines(focused(mixed, profile));
   if (profile === 'splits') return focused(withSplits(mixed, 20), profile);
+  if (profile === 'outages') return forOutages(mixed);
   if (profile !== undefined) return focused(mixed, profile);
+  if (seed % 10 === 3) return forOutages(mixed);
   if (!random.chance(1, 4)) return mixed;
   return random.chance(1, 2) ? withSplits(onMachines(mixed), 6) : onMachines(mixed);
 }

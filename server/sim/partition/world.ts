@@ -9,6 +9,7 @@ import { Backups } from '../cluster/backups.ts';
 import { judgePlacement } from '../cluster/judge-placement.ts';
 import { MeshCluster } from '../cluster/mesh-cluster.ts';
 import { Operators } from '../cluster/operators.ts';
+import { Outage } from '../cluster/outage.ts';
 import { SideSpaces } from '../cluster/side-spaces.ts';
 import { Splits } from '../cluster/splits.ts';
 import { Crowd } from '../crowd.ts';
@@ -59,6 +60,7 @@ interface Meshed {
   readonly spaces: SideSpaces;
   readonly backups: Backups;
   readonly splits: Splits;
+  readonly outage: Outage | undefined;
 }
 
 /** Options of a run. */
@@ -200,6 +202,7 @@ export class ClusterWorld {
     }
     const random = new Prng(seed, 'membership');
     const boot = (node: ClusterNode): void => this.machines.boot(node);
+    const splits = new Splits(this, cluster, () => this.#gateways.all);
     return {
       cluster,
       operators: new Operators({
@@ -220,7 +223,8 @@ export class ClusterWorld {
         random: new Prng(seed, 'backups'),
         bank: this.#bank,
       }),
-      splits: new Splits(this, cluster, () => this.#gateways.all),
+      splits,
+      outage: this.settings.hasOutage ? new Outage(this, cluster, splits) : undefined,
     };
   }
 
@@ -341,7 +345,10 @@ export class ClusterWorld {
       this.record.recorder.operations - this.#onlookers.operations - this.crowd.othersAsked;
     const enough = (): boolean =>
       asked() >= base.operations || this.#meshed?.splits.isDone === true || this.record.hasFailed;
-    await this.#scheduler.run(untilUs, enough);
+    const outage = this.#meshed?.outage;
+    await this.#scheduler.run(untilUs, () => enough() || outage?.isDue() === true);
+    this.#stopWork();
+    await outage?.run(this.#scheduler);
     await this.#settle();
     if (!this.record.hasFailed) for (const each of [this.#shop, this.#bank]) each.judge();
     this.record.judge({ seen: this.#seen(), tap: this.#tap, watch: this.#watch });
@@ -428,8 +435,8 @@ export class ClusterWorld {
     });
   }
 
-  /** Stops new operations and faults, lets open ones end, and waits until all replicas agree. */
-  async #settle(): Promise<void> {
+  /** Stops new operations and faults. */
+  #stopWork(): void {
     this.#working = false;
     this.crowd.stop();
     this.#shop.close();
@@ -443,6 +450,10 @@ export class ClusterWorld {
       node.disk.faults.slowSync = 0;
       node.disk.answer();
     }
+  }
+
+  /** Lets open operations end, and waits until all replicas agree. */
+  async #settle(): Promise<void> {
     this.record.recorder.fault('settling', { forMs: electionDisturbsMs });
     const end = this.#scheduler.nowUs + settleMs * 1000;
     await this.#scheduler.run(end, () => this.record.hasFailed);

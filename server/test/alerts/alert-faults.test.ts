@@ -380,7 +380,8 @@ test.serial('an alert fires for replicas that a new node has no room for', async
 test('each alert has fired in the tests above', (t) => {
   const onDisk = ['TupletDiskFillsUp', 'TupletDiskNearlyFull', 'TupletDiskFull'];
   // The memory is full too soon, and then this alarm ends. `monitoring.test.ts` checks the rule.
-  const left = ['TupletMemoryNearlyFull', ...(hasDisk ? [] : onDisk)];
+  // So it does for an old intent, which needs a failure between two messages, and then half a minute.
+  const left = ['TupletMemoryNearlyFull', 'TupletOldIntent', ...(hasDisk ? [] : onDisk)];
   const names = alerts.map(({ alert }) => alert).filter((name) => !left.includes(name));
   t.deepEqual([...fired].sort(), names.sort());
 });

@@ -44,6 +44,7 @@ export const firing: Readonly<Record<string, Readonly<Record<string, string>>>> 
     Object.entries({
       TupletNodeCutOff: 'QUORUM_LOST',
       TupletPartitionStopped: 'PARTITION_STOPPED',
+      TupletOldIntent: 'OLD_INTENT',
       TupletOldCopy: 'OLD_COPY',
       TupletDataConflict: 'DATA_CONFLICT',
       TupletDataLost: 'DATA_LOST',

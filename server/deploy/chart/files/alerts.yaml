@@ -68,6 +68,19 @@ groups:
           summary: "{{ $labels.name }} has stopped a partition."
           description: "Applying a log entry failed because of a bug. The node continues with its other partitions. If all replicas have stopped, calls for this partition fail."
           runbook: docs/reference/alerts.md#tupletpartitionstopped
+      - alert: TupletOldIntent
+        expr: |-
+          max without (process) (tuplet_alarm{kind="OLD_INTENT"} == 1)
+          * on (namespace, job, instance) group_left (name)
+            topk by (namespace, job, instance) (1,
+              label_replace(last_over_time(tuplet_node_info[15m]), "name", "$1", "machine", "(.+)"))
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} has tuples that a transaction keeps locked."
+          description: "A transaction has locked tuples for more than 30 seconds, because the partition that decides it does not answer. Calls for these tuples wait."
+          runbook: docs/reference/alerts.md#tupletoldintent
       - alert: TupletOldCopy
         expr: |-
           max without (process) (tuplet_alarm{kind="OLD_COPY"} == 1)

@@ -2,6 +2,8 @@
 import { initialPartitionOf, KeyedTags, keyOf } from '@tuplet/proto';
 import {
   counterOf,
+  counterOfRevision,
+  type LogIndex,
   originOf,
   type PartitionId,
   partitionOf,
@@ -53,6 +55,11 @@ export class Lineage {
   /** Whether the last partition with this number has merged. Also true after its removal. */
   isClosed(group: number): boolean {
     return this.mergeOf(group) !== undefined && !this.partitions.includes(group as PartitionId);
+  }
+
+  /** Whether the partition that has had this revision has merged. A newer partition may have its number now. */
+  hasMerged(partition: PartitionId, revision: number): boolean {
+    return counterOfRevision(revision as LogIndex) < (this.mergeOf(partition)?.counter ?? 0);
   }
 
   /** Whether a partition has this number, or has had it. */

@@ -74,6 +74,8 @@ export interface LeaderStats {
   readonly parked: number;
   /** Number of calls that wait for a locked tuple. */
   readonly blocked: number;
+  /** How long it has seen its oldest intent, in ms. 0 if there is none. */
+  readonly oldestIntentMs: number;
   readonly indexes: number;
   readonly indexBytes: number;
 }
@@ -414,6 +416,7 @@ export class Leader implements RowObserver {
       sessions: this.#home.count,
       parked: this.#admission.parkedCount,
       blocked: this.#context.locks.blockedCount,
+      oldestIntentMs: this.#mutations.coordinator.participant.oldestIntentMs,
       ...this.#context.indexes.stats(),
     };
   }

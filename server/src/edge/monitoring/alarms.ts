@@ -27,10 +27,13 @@ const slowSyncFactor = 4;
 const saturatedShare = 0.85;
 /** A node lacks CPU if its event loop is usually this late, in ms. */
 const starvedLoopMs = 50;
+/** Intents last milliseconds, or a few seconds during a failover. This is too long, in ms. */
+const oldIntentMs = 30_000;
 
 export type AlarmKind =
   | 'QUORUM_LOST'
   | 'PARTITION_STOPPED'
+  | 'OLD_INTENT'
   | 'OLD_COPY'
   | 'DATA_CONFLICT'
   | 'DATA_LOST'
@@ -64,6 +67,8 @@ export interface NodeCondition {
   readonly leaderless: readonly GroupId[];
   /** Partitions whose replica on this node has stopped, because an entry has failed. */
   readonly stopped: readonly GroupId[];
+  /** For each partition that this node leads: how long its oldest intent has lasted, in ms. */
+  readonly oldestIntentMs: ReadonlyMap<GroupId, number>;
   /** The names of nodes that are rejected because their data is an older copy. */
   readonly oldCopies: readonly string[];
   /** Groups of which another node has other data, although both have acknowledged it. */
@@ -131,6 +136,15 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
         : `a log entry failed in ${groupsText(stopped)} (search the node's log for "has stopped at entry")`,
     fix: 'restart the node; if the alarm returns, see "Recover a stopped partition" in docs/guides/repair.md',
     quietMs: 0,
+  },
+  OLD_INTENT: {
+    poll: ({ oldestIntentMs }) => {
+      const stuck = [...oldestIntentMs].flatMap(([group, ms]) => (ms < oldIntentMs ? [] : group));
+      return stuck.length === 0
+        ? undefined
+        : `a transaction has locked tuples in ${groupsText(stuck)} for more than ${oldIntentMs / 1_000} s, and waits for the decision of another partition`;
+    },
+    fix: 'restore the quorum of all partitions; if each has a leader, report a bug',
   },
   OLD_COPY: {
     poll: ({ oldCopies }) =>

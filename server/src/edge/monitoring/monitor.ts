@@ -351,6 +351,12 @@ export class Monitor {
       oldCopies: oldCopies(),
       contradicted,
       stopped: states.filter(({ isStopped }) => isStopped).map(({ partition }) => partition),
+      oldestIntentMs: new Map(
+        states.map(({ partition }) => [
+          partition,
+          host.leaderStats(partition)?.oldestIntentMs ?? 0,
+        ]),
+      ),
       tainted: states
         .filter(({ isTainted, isStopped }) => isTainted && !isStopped)
         .map(({ partition }) => partition),

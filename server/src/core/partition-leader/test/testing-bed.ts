@@ -55,6 +55,7 @@ import type { RequestRejection } from '../../../schema/rejections.ts';
 import { Lineage } from '../../cluster/lineage.ts';
 import { plainDefinition } from '../../partition/grid/definition.ts';
 import { PartitionState } from '../../partition/partition-state.ts';
+import type { SavedFamily } from '../../partition/splits/family.ts';
 import { numbered, type TestChange } from '../../partition/test/testing-changes.ts';
 import type { Growth } from '../context/growth.ts';
 import type { LeaderPorts, MapInfo, Settle } from '../context/ports.ts';
@@ -116,9 +117,9 @@ export class TestingPartition {
   /** Called for each applied entry. */
   onApplied: ((command: Command) => void) | undefined;
 
-  constructor(partition: number, limits: Partial<StateLimits> = {}) {
+  constructor(partition: number, limits: Partial<StateLimits> = {}, family: SavedFamily = {}) {
     this.partition = partition as PartitionId;
-    this.state = new PartitionState({ partition: this.partition, limits });
+    this.state = new PartitionState({ partition: this.partition, limits, ...family });
   }
 
   /** The timestamp of an entry that is proposed now. All clocks in the test agree. */

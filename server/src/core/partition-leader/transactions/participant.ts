@@ -4,7 +4,7 @@
  */
 import type { TupleId } from '../../../base/ids.ts';
 import type { Prepare, Verdict } from '../../../schema/gen/coordination.ts';
-import type { Intent } from '../../../schema/gen/log.ts';
+import type { AttemptId, Intent } from '../../../schema/gen/log.ts';
 import { partWork } from '../../partition/entry-work.ts';
 import { nameOf } from '../../partition/store/intents.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
@@ -44,8 +44,9 @@ export class Participant {
   readonly #send: (verdict: Verdict, message: Prepare) => void;
   /** The parts without a vote, by the name of their attempt. */
   readonly #preparing = new Map<string, Preparing>();
-  /** When to ask about each intent that a tick has seen. */
-  readonly #askAtMs = new WeakMap<Intent, number>();
+  /** When a tick first saw each intent, and when to ask about it. */
+  readonly #watched = new WeakMap<Intent, { readonly sinceMs: number; askAtMs: number }>();
+  readonly #aborting = new WeakSet<Intent>();
   readonly #wounded = new WeakSet<Intent>();
 
   /** `send` passes a vote to its home. */
@@ -61,6 +62,13 @@ export class Participant {
 
   get count(): number {
     return this.#preparing.size + this.#context.state.intents.count;
+  }
+
+  /** How long this leader has seen its oldest intent, in ms. 0 if there is none. */
+  get oldestIntentMs(): number {
+    const { state, nowMs } = this.#context;
+    const [oldest] = state.intents.all();
+    return nowMs - ((oldest && this.#watched.get(oldest)?.sinceMs) ?? nowMs);
   }
 
   /** Only the home passes `freed`: see PartRequest. */
@@ -217,10 +225,13 @@ export class Participant {
     for (const { message, heardAtMs } of this.#preparing.values())
       if (nowMs > heardAtMs + silenceMsMax) this.cancel(message.attempt);
     for (const intent of state.intents.all()) {
-      const askAtMs = this.#askAtMs.get(intent);
-      if (askAtMs !== undefined && askAtMs > nowMs) continue;
-      this.#askAtMs.set(intent, nowMs + askAgainMs);
-      if (askAtMs !== undefined) this.#ask(intent);
+      const watched = this.#watched.get(intent);
+      if (watched === undefined)
+        this.#watched.set(intent, { sinceMs: nowMs, askAtMs: nowMs + askAgainMs });
+      else if (watched.askAtMs <= nowMs) {
+        watched.askAtMs = nowMs + askAgainMs;
+        this.#ask(intent);
+      }
     }
   }
 
@@ -229,6 +240,10 @@ export class Participant {
     const { attempt, space } = intent;
     // This intent belongs to a waiting job, whose partition always sends the outcome without a query (A3).
     if (attempt === undefined) return;
+    if (ports.map.lineage.hasMerged(attempt.home, attempt.leadership)) {
+      this.#abortOrphan(intent, attempt);
+      return;
+    }
     ports.sendLeader(attempt.home, {
       kind: 'outcome-query',
       attempt,
@@ -237,5 +252,16 @@ export class Participant {
       wounds: this.#wounded.has(intent),
       layout: state.family.layout || undefined,
     });
+  }
+
+  /** M5: a home merges only when all its commits are delivered, so an intent that it leaves behind has not committed. */
+  #abortOrphan(intent: Intent, attempt: AttemptId): void {
+    if (this.#aborting.has(intent)) return;
+    this.#aborting.add(intent);
+    const partitions = [this.#context.partition];
+    this.#context.propose(
+      { kind: 'abort', attempt, space: intent.space, partitions },
+      () => undefined,
+    );
   }
 }

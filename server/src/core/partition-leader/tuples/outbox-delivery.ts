@@ -134,6 +134,8 @@ export class OutboxMessages {
     const { state, ports, partition, limits } = this.#context;
     // Intents must end before a split.
     if (this.isPaused && from !== partition && state.intents.count === 0) return;
+    // M8: the sender takes such messages back when its map shows that their receiver has merged.
+    if (outboxMessages.some((message) => this.#isForPredecessor(message))) return;
     const received = state.outbox.receivedFrom(from);
     const writing = Math.max(received, this.#writing.get(from) ?? 0);
     const unwritten = outboxMessages.filter(({ number }) => number > writing);
@@ -157,6 +159,11 @@ export class OutboxMessages {
     this.#takes.logWrites({ kind: 'deliver', from, outboxMessages: fresh }, slots, () =>
       this.#confirm(from),
     );
+  }
+
+  /** Whether a message was addressed to an earlier partition with this number. */
+  #isForPredecessor({ layout = 0, isForwarded }: OutboxMessage): boolean {
+    return !isForwarded && layout < (this.#context.state.family.birth?.layout ?? 0);
   }
 
   /** M3: merges a child. If that is not possible yet, it happens when the child resends its message. */

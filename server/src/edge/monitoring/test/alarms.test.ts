@@ -13,6 +13,7 @@ const healthy: NodeCondition = {
   tainted: [],
   withLostTuples: [],
   stopped: [],
+  oldestIntentMs: new Map([[1 as GroupId, 3_000]]),
   mismatches: [],
   isDiskHung: false,
   full: undefined,
@@ -37,6 +38,7 @@ const causes: Readonly<
 > = {
   QUORUM_LOST: { leaderless: [1 as GroupId, 2 as GroupId] },
   PARTITION_STOPPED: { stopped: [1 as GroupId] },
+  OLD_INTENT: { oldestIntentMs: new Map([[1 as GroupId, 30_000]]) },
   OLD_COPY: { oldCopies: ['node-3'] },
   DATA_CONFLICT: { contradicted: [1 as GroupId] },
   DATA_LOST: { withLostTuples: [1 as GroupId] },

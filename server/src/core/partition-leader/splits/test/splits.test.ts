@@ -14,7 +14,7 @@ import {
   newGroup,
   newTuple,
   put,
-  type TestingPartition,
+  TestingPartition,
   template,
   testSlot,
   testSpace,
@@ -54,6 +54,20 @@ test('a parent does not prepare a part that was routed before its split [6.17]',
     isFirst: false,
   });
   t.like(group.between, [{ to: other, message: { verdict: { kind: 'moved', layout: 1 } } }]);
+});
+
+test('M8: a child ignores the messages for an earlier partition with its number [6.17]', (t) => {
+  const [birth] = split(newGroup(1)).state.family.children;
+  const group = new TestingPartition(child, {}, { splits: birth && [{ ...birth, layout: 3 }] });
+  group.elect();
+  const isConfirmed = (number: number, layout: number): boolean => {
+    const outboxMessages = [{ number, space: testSpace, tuples: [], layout }];
+    group.receiveLeader({ kind: 'deliver', from: other, outboxMessages });
+    group.settle();
+    return group.between.splice(0).length > 0;
+  };
+  t.false(isConfirmed(1, 1));
+  t.true(isConfirmed(2, 3));
 });
 
 test('a parent confirms a message only after its child has the forwarded part [6.17]', (t) => {

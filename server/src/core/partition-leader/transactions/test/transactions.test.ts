@@ -13,6 +13,7 @@ import type { TupleId } from '../../../../base/ids.ts';
 import { agesPerMs, type StateLimits } from '../../../../base/limits.ts';
 import type { Query, Reading, RequestedPart } from '../../../../schema/gen/coordination.ts';
 import type { ReadId } from '../../../../schema/gen/log.ts';
+import type { Merge } from '../../../../schema/gen/map.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
 import {
   deleting,
@@ -134,6 +135,35 @@ function prepared(): [TestingPartition, TestingPartition] {
   send(here, there);
   return [here, there];
 }
+
+/** Lets the map of `group` show that `home` has merged, after it had reached this counter. */
+function learnMerge(group: TestingPartition, home: TestingPartition, counter: number): void {
+  const split = { parent: 3, child: home.partition, cut: { slot: 0 }, layout: 1 };
+  const merge = { split, layout: 2, counter } as Merge;
+  group.map.lineage = group.map.lineage.with({ merges: [merge] });
+}
+
+test('M5: an intent ends although its home has merged and is gone [15.1]', (t) => {
+  const [here, there] = prepared();
+  there.pass(40_000);
+  t.true(present(there.leader, 'it leads').stats().oldestIntentMs > 39_000);
+  learnMerge(there, here, here.state.revision + 1);
+  there.pass(300);
+  there.settle();
+  t.deepEqual(balances(there), [0]);
+  t.is(there.leader?.stats().oldestIntentMs, 0);
+});
+
+test('M8: an intent stays if only an earlier partition with the number of its home has merged [15.1]', (t) => {
+  const [here, there] = newPair();
+  learnMerge(there, here, here.state.revision);
+  here.elect();
+  commit(here, 10, part(here, [setting(1)]), part(there, [setting(1)]));
+  send(here, there);
+  there.pass(300);
+  deliverBetween(here, there);
+  t.deepEqual(balances(here, there), [1, 1]);
+});
 
 test('T3: a commit is answered when every partition has made its changes [15.1]', (t) => {
   const [here, there] = prepared();
