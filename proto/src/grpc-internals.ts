@@ -75,6 +75,7 @@ export function setResetLimit(
 /** The private parts of `BaseServerInterceptingCall`. */
 interface BaseCall {
   readonly stream: ServerHttp2Stream;
+  readonly decoder: { readState: number; readCompressFlag: Buffer; readPartialMessage: Buffer[] };
   handleDataFrame(bytes: Buffer): void;
 }
 
@@ -94,6 +95,18 @@ export function takeOverReading(call: ServerCall): (bytes: Buffer) => void {
   const base = baseCall(call);
   base.stream.removeAllListeners('data');
   return (bytes) => base.handleDataFrame(bytes);
+}
+
+/** The state of a decoder between two messages. */
+const noData = 0;
+const noBytes = Buffer.alloc(0);
+
+/** Call it when a message has arrived. Otherwise grpc-js keeps its parts for as long as the stream is idle. */
+export function releaseLastMessage(call: ServerCall): void {
+  const { decoder } = baseCall(call);
+  if (decoder.readState !== noData) return;
+  decoder.readCompressFlag = noBytes;
+  decoder.readPartialMessage = [];
 }
 
 /** Stops grpc-js from starting calls for the new streams of a connection. */

@@ -84,6 +84,8 @@ export class Template implements Run {
    * encoding.
    */
   readonly ranked: readonly Template[] | undefined;
+  #memoryBytes = 0;
+
   constructor(run: Run, alternatives: readonly CompiledPattern[], prefersFirst = false) {
     this.bytes = run.bytes;
     this.start = run.start;
@@ -93,6 +95,52 @@ export class Template implements Run {
       prefersFirst && alternatives.length > 1
         ? alternatives.map((alternative) => new Template(run, [alternative]))
         : undefined;
+  }
+
+  /** An upper bound of its memory in bytes, including all of `bytes`. It can be 60 times the encoded size. */
+  get memoryBytes(): number {
+    // Values can be stored twice more: in their canonical form, and as keys, which escape each 0.
+    this.#memoryBytes ||= this.alternatives.reduce(
+      (sum, pattern) => sum + arrayBytes + patternBytes(pattern),
+      arrayBytes + this.bytes.length + 3 * (this.end - this.start),
+    );
+    return this.#memoryBytes;
+  }
+}
+
+/** Memory of a small object with its place in an array, and of a Uint8Array without its contents, in bytes. */
+const objectBytes = 96;
+const arrayBytes = 256;
+
+function patternBytes(pattern: CompiledPattern): number {
+  return allMatchers(pattern).reduce((sum, each) => sum + matcherBytes(each), 2 * objectBytes);
+}
+
+/** A value that was not canonical has its own array, so each one counts as that. */
+function matcherBytes(matcher: CompiledMatcher): number {
+  switch (matcher.kind) {
+    case 'any':
+    case 'formal':
+      return objectBytes / 4;
+    case 'number-range':
+    case 'prefix':
+      return 2 * objectBytes;
+    case 'actual':
+      return objectBytes + arrayBytes;
+    case 'octet-range':
+      return 3 * objectBytes + 2 * arrayBytes;
+    case 'any-of':
+      return 4 * objectBytes + (1 + matcher.keys.length) * arrayBytes;
+    case 'negation':
+    case 'list-of':
+      return objectBytes + matcherBytes(matcher.matcher);
+    case 'list':
+      return objectBytes + patternBytes(matcher.pattern);
+    case 'record':
+      return matcher.entries.reduce(
+        (sum, entry) => sum + objectBytes + arrayBytes + matcherBytes(entry.matcher),
+        3 * objectBytes,
+      );
   }
 }
 

@@ -116,6 +116,7 @@ export class SimGateway {
     const notify = notifyHandler({
       unsent,
       spaces: router.spaces,
+      charges: router.charges,
       checkTemplate: templateChecker(router),
       eventSources,
       clock,
@@ -190,6 +191,7 @@ export class SimGateway {
     const router = this.#router;
     return {
       spaces: router.spaces,
+      charges: router.charges,
       cancel: (number) => router.cancel(number),
       call: (request, listener) => {
         const answered = watch.called(request);

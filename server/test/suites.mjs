@@ -90,6 +90,7 @@ export const suites = {
       `${sim} --world raft --seeds 200 ${newSeed}`,
       `${sim} --world node --seeds 2 ${newSeed}`,
       `${sim} --world partition --seeds 2`,
+      // Seed 3 has a long outage.
       `${sim} --world cluster --seeds 4`,
     ],
   },
@@ -99,9 +100,10 @@ export const suites = {
     steps: [ava('server/dist/test/{cluster,linearizable}')],
   },
   fuzz: {
-    about: 'generated calls of every RPC, at their limits, against three real nodes',
+    about:
+      'generated calls of every RPC, at their limits, against three real nodes, and the accounts of memory',
     needs: ['Linux'],
-    steps: [`${fuzz} --minutes 0.6`],
+    steps: [`${fuzz} --minutes 0.6`, `${fuzz} --memory`],
   },
   operators: {
     about: 'backups, TLS, moves, rolling upgrades and a full disk, with real nodes',

@@ -191,23 +191,10 @@ export const limits = {
    * 10.4). Two of the largest results fit, and the disk's reserve is many times larger.
    */
   workReserveBytes: 8_388_608,
-  /**
-   * Maximum number of waiting takes and reads in a partition. A node often has 100,000, and all of
-   * them can wait in the same partition. The same limit applies separately to calls whose results
-   * wait for other partitions.
-   */
-  waitersMax: 200_000,
-  /**
-   * Maximum number of waiting calls in a partition while the node's memory is full. A call that
-   * waits in 256 partitions needs 100 KiB. Not 0, because waiting takes remove the tuples that fill
-   * the memory.
-   */
-  waitersFullMax: 1_000,
-  /**
-   * Maximum size of the requests in a partition that wait for their session, a locked tuple or a
-   * search, in bytes.
-   */
-  parkedBytesMax: 67_108_864,
+  /** Maximum number of calls in a partition whose results wait for other partitions. */
+  deliveryWaitersMax: 200_000,
+  /** Replaces `sessionsMax` at a home while the memory is full. Not 0, because workers need sessions to drain it. */
+  sessionsFullMax: 2_000,
   /**
    * How much work a leader's indexes can add to one log entry, in the unit of `comparedBytesMax`. This is
    * enough for 1,000 small tuples in four indexes. Other updates follow in slices.

@@ -365,9 +365,9 @@ async function startMonitored(
   const [id, idOfDrops] = routerIds(random, membership.self);
   const droppedSpaces = new DroppedSpaces({ id: idOfDrops, partitions, map: host.map, clock });
   const onEnded = monitor.callEnded.bind(monitor);
-  const { cluster } = host.map;
+  const [{ cluster }, { callMemory }] = [host.map, host];
   const arranger = arrangerOf(options, parts);
-  const router = new Router({ id, partitions, clock, arranger, onEnded });
+  const router = new Router({ id, partitions, clock, arranger, onEnded, callMemory });
   const access = accessControlOf(tokenChecks, { cluster, router, log }, processBytes(options));
   const schedules = new Schedules({ router, map: host.map, clock });
   closers.push(() => {
@@ -548,6 +548,7 @@ async function openHost(
   const { clock, random, disk, logger, log, memory, monitor, membership } = parts;
   return await PartitionHost.open({
     isMemoryFull: () => memory.isFull,
+    usableMemoryBytes: memory.usableBytes,
     memoryText: () => memory.text,
     ...memoryBudgets(options, 1 + (options.cluster?.siblings?.length ?? 0)),
     disk,

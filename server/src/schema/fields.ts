@@ -73,10 +73,10 @@ export function writeTemplate(writer: Writer, field: number, template: Template)
   writeRun(writer, field, template);
 }
 
-/** Reads a template and checks it against every limit (semantics §2). It can be a view. */
+/** Reads a template and checks it against every limit (semantics §2). Waiters, reads and intents can keep it. */
 export function readTemplate(reader: Reader): Template {
   const start = reader.advance(reader.length());
-  const template = templates.compiled({ bytes: reader.bytes, start, end: reader.position });
+  const template = templates.compiled({ bytes: reader.bytes, start, end: reader.position }, true);
   if (!isProblem(template)) return template;
   throw malformed(`a template is invalid: ${template.field}: ${template.message}`);
 }

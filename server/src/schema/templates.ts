@@ -1,4 +1,4 @@
-/** Compiles templates, and shares those of waiting calls. */
+/** Compiles templates, and shares those that outlive their message. */
 import {
   compileTemplate,
   equalBytes,
@@ -56,23 +56,29 @@ class KeptBytes {
 export class TemplateCache {
   readonly #kept = new KeptBytes();
   readonly #known: (Template | undefined)[] = new Array(lastingTemplatesMax).fill(undefined);
+  /** The last large one. A call sends its template to many partitions in a row. */
+  #large: Template | undefined;
 
   /**
-   * Checks a template against every limit (semantics §2), unless it is known. `lasts`: for a call that
-   * waits. The result then does not keep the bytes of `source` in memory, and is remembered.
+   * Checks a template against every limit (semantics §2), unless it is known. `lasts`: for a template that can
+   * outlive its message. The result then does not keep the bytes of `source` in memory, and is remembered.
    */
   compiled(source: Run, lasts = false): Template | Problem {
     const { bytes, start, end } = source;
-    if (end - start > keptBytesMax)
-      return lasts ? compileTemplate(bytes.slice(start, end)) : compileTemplate(bytes, start, end);
-    const bucket = hash32(bytes, start, end) % lastingTemplatesMax;
-    const known = this.#known[bucket];
+    const isLarge = end - start > keptBytesMax;
+    const bucket = isLarge ? 0 : hash32(bytes, start, end) % lastingTemplatesMax;
+    const known = isLarge ? this.#large : this.#known[bucket];
     if (known !== undefined && equalBytes(known.bytes, known.start, known.end, bytes, start, end))
       return known;
     if (!lasts) return compileTemplate(bytes, start, end);
-    const kept = this.#kept.keep(bytes.subarray(start, end));
+    const own = bytes.subarray(start, end);
+    const kept = isLarge
+      ? { bytes: new Uint8Array(own), start: 0, end: own.length }
+      : this.#kept.keep(own);
     const template = compileTemplate(kept.bytes, kept.start, kept.end);
-    if (!isProblem(template)) this.#known[bucket] = template;
+    if (isProblem(template)) return template;
+    if (isLarge) this.#large = template;
+    else this.#known[bucket] = template;
     return template;
   }
 }

@@ -5,6 +5,7 @@
 
 import { fieldPaths } from '@tuplet/proto';
 import { assert } from '../../src/base/assert.ts';
+import { CallMemory } from '../../src/base/call-memory.ts';
 import type { LogIndex, PartitionId, RouterId, Term, TimestampMs } from '../../src/base/ids.ts';
 import { limits } from '../../src/base/limits.ts';
 import { Lineage } from '../../src/core/cluster/lineage.ts';
@@ -291,6 +292,7 @@ export class SimGroup {
         send: (to, message) => world.fromLeader(this.partition, to, message),
         merge: () => assert(false, 'no child merges here'),
         sendLeader: (to, message) => world.betweenLeaders(to, message),
+        callMemory: new CallMemory(),
         full: () => undefined,
         usedReserveBytes: () => 0,
         doneBytesMax: () => Number.POSITIVE_INFINITY,

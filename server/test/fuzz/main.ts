@@ -10,6 +10,7 @@ import { attacks } from './attacks.ts';
 import { describe, parse, stringify } from './call.ts';
 import { FuzzCaller, type Sent } from './caller.ts';
 import { runHostileUser } from './hostile-user.ts';
+import { compareMemory } from './memory.ts';
 import { FuzzedNodes } from './nodes.ts';
 import type { Rpc } from './schema.ts';
 import { FuzzSearch } from './search.ts';
@@ -33,6 +34,7 @@ interface Options {
   readonly seed: string;
   readonly replay?: string;
   readonly hostile?: true | readonly string[];
+  readonly memory?: true | string;
 }
 
 type Stretch = Sent & { readonly ms: number; readonly node: number };
@@ -138,7 +140,16 @@ async function runHostile({ minutes, seed, hostile = true }: Options): Promise<b
   return !hasFailed;
 }
 
-process.env['NODE_OPTIONS'] = `--import=${new URL('loop-watch.js', import.meta.url)}`;
+async function runMemory({ seed, memory }: Options): Promise<boolean> {
+  const faults = await compareMemory(Number(seed), typeof memory === 'string' ? memory : '', say);
+  for (const fault of faults) say(`FAULT: ${fault}`);
+  say(`memory with seed ${seed}: ${faults.length === 0 ? 'no account is too low' : 'FAILED'}`);
+  return faults.length === 0;
+}
+
+process.env['NODE_OPTIONS'] = ['loop-watch.js', 'heap-probe.js']
+  .map((file) => `--import=${new URL(file, import.meta.url)}`)
+  .join(' ');
 
 await new Command('fuzz')
   .description('searches for calls that crash or stall a node, or close a link between nodes')
@@ -151,8 +162,10 @@ await new Command('fuzz')
       'instead, attack one node as a user with a quota of 2 MB',
     ).choices(Object.keys(attacks)),
   )
+  .option('--memory [kind]', 'instead, compare the heap of nodes with their accounts')
   .action(async (options: Options) => {
-    const hasPassed = await (options.hostile === undefined ? run(options) : runHostile(options));
+    const mode = options.memory ? runMemory : options.hostile ? runHostile : run;
+    const hasPassed = await mode(options);
     process.stdout.write('', () => process.exit(hasPassed ? 0 : 1));
   })
   .parseAsync();

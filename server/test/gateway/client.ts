@@ -148,6 +148,7 @@ export class BareClient {
       (bytes: Buffer) => methods.exchange.response.decode(bytes),
       this.#metadata,
     );
+    this.#streams.push(stream);
     return new ExchangeClient(stream);
   }
 

@@ -151,6 +151,7 @@ export class Leader implements RowObserver {
 
   /** Call it last, and then discard this leader. */
   stepDown(): void {
+    this.#context.charges.releaseAll();
     this.#context.state.tuples.observers.clear();
     this.#context.state.waits.onAdded = undefined;
     this.#context.state.waits.onDeleted = undefined;

@@ -8,6 +8,7 @@
 import { unreachable } from '../../base/assert.ts';
 import type { SpaceId } from '../../base/ids.ts';
 import type {
+  Checks,
   Command,
   NewTuple,
   OutboxMessage,
@@ -26,6 +27,9 @@ import { tupleWork, visitWork } from './store/work-meter.ts';
 
 /** Comparing a tuple with a template costs up to this many times its size, because lists have many small values. */
 const nestedFactor = 8;
+
+/** The work of checking that a tuple is unchanged. The leader, the entry and an intent each handle its id. */
+const checkWork = 128;
 
 /** The work of a call that the partition can reject. 0 for other commands. */
 export function callWork(state: GridParts, command: Command): number {
@@ -104,10 +108,13 @@ export function partWork(
   });
   if (checks === undefined) return changed;
   return (
-    changed +
-    checks.tuples.length * visitWork +
-    sum(state, checks.absent, (key) => keyWork(state, space, key))
+    changed + checksWork(checks) + sum(state, checks.absent, (key) => keyWork(state, space, key))
   );
+}
+
+/** The work of checking what a transaction has read, without the size of its keys. */
+export function checksWork({ tuples, absent }: Pick<Checks, 'tuples' | 'absent'>): number {
+  return tuples.length * checkWork + absent.length * tupleWork;
 }
 
 function changeWork(state: GridParts, space: SpaceId, { action, target }: PartChange): number {

@@ -1,6 +1,7 @@
 /** Reads and writes the messages of an Exchange on the internal call object of grpc-js. */
 import { EventEmitter } from 'node:events';
 import { Metadata, type ServerInterceptor, type StatusObject, status } from '@grpc/grpc-js';
+import { releaseLastMessage } from '@tuplet/proto/grpc-internals';
 import { type GrpcCall, takeCalls } from '../../node/links/raw-grpc-calls.ts';
 import type { Caller } from '../access/caller.ts';
 import { callerOf, clientNameIn } from './authenticate.ts';
@@ -45,6 +46,7 @@ class ExchangeCall extends EventEmitter implements ExchangeStream {
         this.#next();
       },
       onReceiveMessage: (bytes: Buffer) => {
+        releaseLastMessage(this.#call);
         if (this.#paused) this.#held = bytes;
         else this.#take(bytes);
       },

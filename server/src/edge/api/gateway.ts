@@ -363,6 +363,7 @@ export class Gateway {
         checkTemplate,
         eventSources: options.eventSources,
         unsent: limits.unsent,
+        charges: router.charges,
         clock,
         failed,
         streams: this.#notifications,

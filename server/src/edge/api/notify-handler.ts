@@ -3,6 +3,7 @@ import { limits } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { EventKind, JobOutcome } from '@tuplet/proto/contract';
 import { present } from '../../base/assert.ts';
+import type { Charges } from '../../base/call-memory.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { LogIndex } from '../../base/ids.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
@@ -22,6 +23,7 @@ import type { CheckTemplate } from './check-template.ts';
 import { receivedBytes, statesOf } from './decode.ts';
 import { spaceOf } from './decode-fields.ts';
 import { instant, stored } from './encode.ts';
+import { streamBytes } from './limits/stream-meter.ts';
 import { type Receiver, receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
 import type { SendAway } from './lost-quorum.ts';
 import { failureOf, grpcErrorOf, isRejection } from './status.ts';
@@ -30,8 +32,9 @@ import { failureOf, grpcErrorOf, isRejection } from './status.ts';
 const heartbeatPollMs = 100;
 /** How often a stream checks whether its user has room for events again, in ms. */
 const fullPollMs = 100;
-/** Memory of a stream's positions in 16 partitions, in bytes. */
-const subscriptionBytes = 32 * 1_024;
+/** Memory of a stream's position in a partition, in bytes. The account of a user assumes 16 partitions. */
+const positionBytes = 2 * 1_024;
+const subscriptionBytes = 16 * positionBytes;
 
 /** What notify streams use of their gateway. */
 export interface NotifyPorts {
@@ -39,6 +42,7 @@ export interface NotifyPorts {
   readonly checkTemplate: CheckTemplate;
   readonly eventSources: EventSources;
   readonly unsent: UnsentBytes;
+  readonly charges: Charges;
   readonly clock: Clock;
   /** The open streams. They are ended if the node loses quorum. */
   readonly streams: Set<SendAway>;
@@ -130,6 +134,11 @@ class Subscription implements SendAway {
 
   #open(request: NotifyRequest): void {
     const { spaces, eventSources } = this.#ports;
+    const noRoom = this.#charge(request);
+    if (noRoom !== undefined) {
+      this.#fail(grpcErrorOf(noRoom));
+      return;
+    }
     const wake = (): void => this.#wake();
     openNotify({ spaces, eventSources }, request, wake, (source) => {
       if (isFailure(source)) this.#guard(() => this.#fail(grpcErrorOf(source)));
@@ -141,6 +150,27 @@ class Subscription implements SendAway {
     this.#ports.checkTemplate(request.space, request.template, (mismatch) => {
       if (mismatch !== undefined) this.#guard(() => this.#fail(grpcErrorOf(mismatch)));
     });
+  }
+
+  /** Charges the stream to its space, or returns why that has no room. `openNotify` reports an invalid request. */
+  #charge({ space: ref, template }: NotifyRequest): Failure | undefined {
+    const { spaces, charges } = this.#ports;
+    const space = spaces.resolve(ref);
+    if (this.#gone || isFailure(space)) return undefined;
+    const noRoom = charges.rejection(space.id, 'waits');
+    if (noRoom !== undefined) return noRoom;
+    const target = template && space.target(template, 'template', true);
+    if (target !== undefined && isFailure(target)) return undefined;
+    const { length: partitions } = target?.partitions ?? spaces.lineage.partitions;
+    // gRPC keeps the request and its parts until the stream ends.
+    const bytes = streamBytes + 2 * this.#stream.request.length + partitions * positionBytes;
+    charges.set(this, {
+      space: space.id,
+      use: 'waits',
+      bytes,
+      templates: target && [target.template],
+    });
+    return undefined;
   }
 
   #follow(source: NotifyStream): void {
@@ -262,6 +292,7 @@ class Subscription implements SendAway {
     this.#gone = true;
     this.#hold(0);
     this.#receiver.account?.add('waits', -subscriptionBytes);
+    this.#ports.charges.release(this);
     this.#ports.streams.delete(this);
     this.#timer?.();
     this.#unwatch?.();

@@ -1,4 +1,5 @@
 /** Handles calls outside an Exchange, and ends their wait shortly before the gRPC deadline. */
+
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import type { CallId } from '../../base/ids.ts';
 import { aborted, type Failure, isFailure } from '../../node/router/failure.ts';
@@ -8,6 +9,7 @@ import { callerOf, clientNameIn, clientText, permittedRequestOf } from './authen
 import type { RouterCall } from './decode.ts';
 import { replyOf } from './encode.ts';
 import type { ClientLimits } from './limits/client-limits.ts';
+import { streamBytes } from './limits/stream-meter.ts';
 import { receiverOf, replyDropped, type UnsentBytes } from './limits/unsent-bytes.ts';
 import { failureOf, grpcErrorOf, isRejection } from './status.ts';
 
@@ -107,7 +109,7 @@ function begin(ports: UnaryPorts, method: UnaryMethod, call: GrpcCall, finish: F
       (answer: Answer): void => {
         if (close()) finishWith(ports, method, kind, answer, finish);
       },
-      { client: clientText(caller, peer, clientNameIn(call.metadata)) },
+      { client: clientText(caller, peer, clientNameIn(call.metadata)), streamBytes },
     );
     const listener = ports.clients?.counting({ caller, peer }, request, answered) ?? answered;
     const number: CallId = ports.router.call(request, listener, 0, caller?.owner);

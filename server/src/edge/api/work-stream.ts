@@ -5,14 +5,14 @@
 import { Fifo, manyMax } from '@tuplet/proto';
 import { WorkRequest } from '@tuplet/proto/contract';
 import type { Cancel } from '../../base/environment.ts';
-import type { SessionId } from '../../base/ids.ts';
+import type { SessionId, SpaceId } from '../../base/ids.ts';
 import type { TimeSlices } from '../../base/time-slices.ts';
 import { contentBytes } from '../../core/partition/jobs/described.ts';
-import type { Failure } from '../../node/router/failure.ts';
+import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Answer, Request } from '../../node/router/request.ts';
 import type { Use } from '../../node/router/user-account.ts';
 import { interruptionIn } from '../../node/workers/assigned-jobs.ts';
-import { detached, type ToWorker } from '../../node/workers/messages.ts';
+import { detached, type ToWorker, type WorkerOptions } from '../../node/workers/messages.ts';
 import { itemBytes } from '../../node/workers/settlements.ts';
 import { entryBytes, shuttingDown, Worker } from '../../node/workers/worker.ts';
 import type { MethodName } from '../access/method-rights.ts';
@@ -34,7 +34,7 @@ import { type Leaders, WorkerMoves } from './worker-moves.ts';
 
 /** Functions of the gateway that a worker's stream uses. */
 export interface WorkPorts extends Omit<ExchangePorts, 'router' | 'topology' | 'streams'> {
-  readonly router: Pick<ExchangePorts['router'], 'spaces' | 'call' | 'cancel'>;
+  readonly router: Pick<ExchangePorts['router'], 'spaces' | 'call' | 'cancel' | 'charges'>;
   readonly view: Leaders;
   /** All open streams of workers. */
   readonly workers: Set<WorkStream>;
@@ -47,6 +47,8 @@ export interface WorkPorts extends Omit<ExchangePorts, 'router' | 'topology' | '
 const writesMax = 2;
 /** The node stops reading while this many jobs and replies wait for the worker. */
 const queuedMax = 16_384;
+/** Memory of an idle worker with its stream and its session, in bytes. */
+const workerBytes = 96 * 1_024;
 /** Size of an error or a warning, in bytes. */
 const textBytes = 2_048;
 /** A stream can hold this many bytes even if its account is full. So small jobs can still end. */
@@ -203,7 +205,8 @@ export class WorkStream {
     const rejection = this.#ports.isLeaving()
       ? shuttingDown
       : (caller?.rejectionOf('work', options.space) ??
-        caller?.owner?.account.rejection('waits', priority));
+        caller?.owner?.account.rejection('waits', priority) ??
+        this.#charge(options));
     if (rejection !== undefined) throw new RejectedError(rejection);
     const moves = new WorkerMoves(this.#ports.view, start.ticket, clock.monotonicMs());
     this.#client = clientText(caller, this.#peer, clientName);
@@ -229,6 +232,19 @@ export class WorkStream {
     this.#account(running.length * entryBytes);
     yield* this.#worker.start((start.lastSessionId as SessionId) || undefined, running);
     return this.#worker;
+  }
+
+  /** Charges the stream to its space, or returns why that has no room. The router charges the worker's calls. */
+  #charge({ space: ref, template }: WorkerOptions): Failure | undefined {
+    const { spaces, charges } = this.#ports.router;
+    const space = spaces.resolve(ref);
+    const id = isFailure(space) ? (0 as SpaceId) : space.id;
+    const noRoom = charges.rejection(id, 'waits', true);
+    if (noRoom !== undefined || this.#isGone) return noRoom;
+    const target = isFailure(space) ? space : space.target(template, 'template', true);
+    const templates = isFailure(target) ? [] : [target.template];
+    charges.set(this, { space: id, use: 'waits', bytes: workerBytes + template.length, templates });
+    return undefined;
   }
 
   /** See WorkerPorts. */
@@ -353,6 +369,7 @@ export class WorkStream {
     if (this.#isGone) return;
     this.#isGone = true;
     this.#ports.workers.delete(this);
+    this.#ports.router.charges.release(this);
     this.#countUnsent(-this.#unsentBytes);
     this.#worker?.enter('disconnected');
     this.#onGone?.();

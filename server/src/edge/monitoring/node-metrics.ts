@@ -225,6 +225,21 @@ function roomMetrics({ host, memory, disk }: NodeSources): readonly Metric[] {
       () => sumOfLeaders(host, 'indexBytes'),
     ),
     value(
+      'tuplet_waiting_calls_bytes',
+      'Memory of waiting calls and streams, by an estimate that is never too low.',
+      () => host.callMemory.bytes.waits,
+    ),
+    value(
+      'tuplet_open_requests_bytes',
+      'Memory of the reads of open transactions, of searches, and of calls that wait for a lock.',
+      () => host.callMemory.bytes.requests,
+    ),
+    value(
+      'tuplet_stored_results_bytes',
+      'Memory of what calls have stored besides tuples: results, steps, failures and the waits of jobs.',
+      () => storedResultsBytes(host),
+    ),
+    value(
       'tuplet_memory_used_bytes',
       'Memory used by the JavaScript heap and tuples.',
       () => memory.usage().bytes,
@@ -235,6 +250,14 @@ function roomMetrics({ host, memory, disk }: NodeSources): readonly Metric[] {
       () => memory.bytesMax,
     ),
   ];
+}
+
+function storedResultsBytes(host: NodeSources['host']): number {
+  const spaces = host.map.cluster.spaces();
+  let sum = 0;
+  for (const { state } of host.partitions())
+    for (const { id } of spaces) sum += state.heldFor(id) + state.requests.heldFor(id);
+  return sum;
 }
 
 function sumOfLeaders(host: NodeSources['host'], name: 'sessions' | 'indexBytes'): number {

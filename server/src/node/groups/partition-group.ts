@@ -1,5 +1,6 @@
 import { Fifo, ProblemError, Reader } from '@tuplet/proto';
 import { type BugListener, present } from '../../base/assert.ts';
+import type { CallMemory } from '../../base/call-memory.ts';
 import type {
   CallId,
   GroupId,
@@ -75,6 +76,7 @@ export interface PartitionHooks {
     Quotas,
     'rejectionOf' | 'isExceeded' | 'proposes' | 'heldFor' | 'requestBytesFor'
   >;
+  readonly callMemory: CallMemory;
   readonly map: MapInfo;
   /** A bug has ended the leadership or stopped the replica. */
   readonly onBug: BugListener;
@@ -690,6 +692,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
         if (!this.isDamaged) sendLeader(to, message);
       },
       map,
+      callMemory: this.#hooks.callMemory,
       propose: (command, settle) => {
         if (tuples.spilledBytes > 0) this.#readAhead(command);
         if (this.isDamaged || this.#leader === undefined) return;

@@ -74,6 +74,8 @@ export interface HostOptions {
   readonly allEventsBytesMax?: number;
   /** Whether the memory is too full for more tuples. Default: never. */
   readonly isMemoryFull?: () => boolean;
+  /** What the process can use for its heap and its buffers, in bytes. Default: no limit. */
+  readonly usableMemoryBytes?: number;
   /** The usage and the limit of the memory, for errors. */
   readonly memoryText?: () => string;
   /**

@@ -1,8 +1,10 @@
 /** Creates and connects the parts of a host, without starting them. */
 
 import { rethrow } from '../../base/assert.ts';
+import { CallMemory } from '../../base/call-memory.ts';
 import { limits, logSegmentBytes } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
+import { budgetOf } from '../../core/partition-leader/context/space-budgets.ts';
 import { FullNode } from '../capacity/full-disk-or-memory.ts';
 import { Quotas } from '../capacity/space-quotas.ts';
 import { Eraser } from '../files/erase-deleted-data.ts';
@@ -50,6 +52,7 @@ export interface HostParts {
   readonly splitter: Splitter;
   readonly room: FullNode;
   readonly quotas: Quotas;
+  readonly callMemory: CallMemory;
   readonly starter: GroupStarter;
   readonly payloads: Payloads;
   readonly routers: Routers;
@@ -118,6 +121,11 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
       return options.peers;
     },
   });
+  const callMemory = new CallMemory({
+    usableBytes: () => options.usableMemoryBytes ?? Number.POSITIVE_INFINITY,
+    isFull: () => room.full === 'memory',
+    budgetBytes: (space) => budgetOf(cluster.quotas.get(space)),
+  });
 
   // The groups.
   const hooks: PartitionHooks = {
@@ -128,6 +136,7 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
     eventBytesMax,
     damaged: storage.files.damaged,
     quotas,
+    callMemory,
     map: cluster,
     serving: (partition, epoch) => {
       routers.announce(partition, epoch);
@@ -187,6 +196,7 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
     payloads,
     room,
     quotas,
+    callMemory,
     dispatcher,
     scrubber,
     clusterSnapshots,

@@ -1,3 +1,4 @@
+import type { CallMemory } from '../../base/call-memory.ts';
 import type { Cancel } from '../../base/environment.ts';
 import type { FileAddress } from '../../base/file-address.ts';
 import type { GroupId, LogIndex, PartitionId, Term, TimestampMs } from '../../base/ids.ts';
@@ -199,6 +200,11 @@ export class PartitionHost {
     const known = this.#parts.groups.find(group);
     if (known?.replica.id !== message.to || !this.#parts.life.runs) return;
     await this.#parts.installer.receive(known, message, chunks);
+  }
+
+  /** The memory that calls hold on this node. */
+  get callMemory(): CallMemory {
+    return this.#parts.callMemory;
   }
 
   /** Handles the report of a partition on another node about the quotas of spaces. */

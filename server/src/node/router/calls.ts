@@ -196,7 +196,8 @@ function get(making: Making, request: GetRequest): Call | Failure {
 
 function read(making: Making, request: ReadRequest): Call | Failure {
   const { maker, number, space } = making;
-  const target = space.target(request.template, 'template', request.waitMs > 0);
+  const lasts = request.waitMs > 0 || request.transaction !== undefined;
+  const target = space.target(request.template, 'template', lasts);
   if (isFailure(target)) return target;
   const { max, min, states, failed = false, id: tuple } = request;
   const partitions =
@@ -317,7 +318,7 @@ function count(making: Making, request: CountRequest): Call | Failure {
   const target =
     request.template === undefined
       ? { template: undefined, partitions: space.everywhere() }
-      : space.target(request.template, 'template');
+      : space.target(request.template, 'template', request.transaction !== undefined);
   if (isFailure(target)) return target;
   const { partitions, template } = target;
   const { states, order, summed, explains = false, failed = false } = request;

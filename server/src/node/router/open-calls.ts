@@ -22,7 +22,7 @@ export interface OpenCall {
   readonly listener: AnswerListener;
   readonly tag: number;
   readonly beganMs: number;
-  /** Size of the tuples and templates in the request, in bytes. */
+  /** Memory of the tuples and templates in the request, in bytes. 0 if the call waits. */
   readonly bytes: number;
   /** The account of the caller. Undefined for administrators and without access control. */
   readonly account: Account | undefined;

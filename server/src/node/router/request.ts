@@ -600,6 +600,8 @@ export interface AnswerListener {
   readonly client?: string;
   /** True for a call of the node itself. Operators do not see it among the waiting calls. */
   readonly isInternal?: boolean;
+  /** Memory of the call's own gRPC stream, in bytes. Undefined if it shares one. */
+  readonly streamBytes?: number;
 }
 
 /** The answer of a call that has succeeded. */

@@ -1,5 +1,6 @@
-import { timerMsMax } from '@tuplet/proto';
+import { type Template, timerMsMax } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
+import { CallMemory, type Charge, Charges } from '../../base/call-memory.ts';
 import { DeadlineHeap } from '../../base/deadline-heap.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import {
@@ -49,11 +50,14 @@ import type { Priority, Use } from './user-account.ts';
 const callsMax = 262_144;
 /**
  * Bytes charged to a user's account for each call. Deliberately more than its real memory: a user can then have about
- * 50,000 waiting calls per node, so even three nodes cannot fill a partition's `waitersMax`.
+ * 45,000 waiting calls per node.
  */
 const accountCallBytes = 4_608;
 /** What a call adds for each partition that it asks, in bytes. */
 const accountPartitionBytes = 512;
+/** Memory of a waiting call in the router and on its Exchange, and what each partition and each read adds, in bytes. */
+const waitingCallBytes = 3_072;
+const waitingPartBytes = 256;
 /** Small requests that cause much work: they make more calls, or keep the ids of all their matches. */
 const heavyKinds: ReadonlySet<Request['kind']> = new Set([
   'change-jobs',
@@ -132,6 +136,8 @@ export interface RouterLimits {
  */
 export class Router {
   readonly id: RouterId;
+  /** The memory of waiting calls. Streams add theirs. */
+  readonly charges: Charges;
   readonly #partitions: Partitions;
   readonly #clock: Clock;
   readonly #steps = new ProcedureSteps({ soon: (run) => this.#clock.soon(run) });
@@ -171,6 +177,8 @@ export class Router {
     readonly partitions: Partitions;
     readonly clock: Clock;
     readonly limits?: Partial<RouterLimits>;
+    /** Default: no limit. */
+    readonly callMemory?: CallMemory;
     /** Without it, `define` cannot merge a tag. */
     readonly arranger?: Arranger;
     /** Called for each answered call that did not wait for a match. */
@@ -178,6 +186,7 @@ export class Router {
   }) {
     this.#onEnded = options.onEnded;
     this.id = options.id;
+    this.charges = new Charges(options.callMemory ?? new CallMemory());
     this.#partitions = options.partitions;
     this.#clock = options.clock;
     this.#limits = {
@@ -270,11 +279,13 @@ export class Router {
     if (this.#calls.size >= this.#limits.callsMax) return tooManyCalls;
     const isWatch = request.kind === 'watch-claim' && request.waitMs === Number.POSITIVE_INFINITY;
     if (isWatch && this.#calls.size >= watchesShare * this.#limits.callsMax) return tooManyWatches;
-    // Waiting calls can stay open for a long time, so they get only half of the memory. The rest is
-    // for the writes that they wait for.
-    const waits = 'waitMs' in request && request.waitMs > 0;
-    const bytesMax = this.#limits.openBytesMax / (waits ? 2 : 1);
-    if (this.#calls.bytes >= bytesMax) return tooManyBytes;
+    if (this.#calls.bytes >= this.#limits.openBytesMax) return tooManyBytes;
+    if (isWaiting(request)) {
+      // A take may have a match. If it has none, its leader checks again, without the reserve.
+      const freesRoom = request.kind === 'take' || request.kind === 'watch-claim';
+      const noRoom = this.charges.rejection(this.#spaceOf(request), 'waits', freesRoom);
+      if (noRoom !== undefined) return noRoom;
+    }
     if (owner === undefined) return undefined;
     const { account } = owner;
     // If the user has too many unread answers, reject now: the reply would be built only to be dropped.
@@ -289,19 +300,42 @@ export class Router {
     // The calls of other users wait behind this one in a partition, so its work counts too.
     const calls = Math.max(1, Math.floor(requestWork(request)));
     const callBytes = heavyKinds.has(request.kind) ? accountHeavyBytes : calls * accountCallBytes;
-    const partitions = this.#partitionsAsked(request);
-    const copies = Math.max(requestCopies, partitions);
-    return callBytes + partitions * accountPartitionBytes + copies * bytes;
+    const { partitions, template } = this.#targetOf(request);
+    const copies = Math.max(requestCopies, partitions.length);
+    const contentBytes = copies * bytes + compiledBytes(template);
+    return callBytes + partitions.length * accountPartitionBytes + contentBytes;
   }
 
-  /** How many partitions get the template of a request. All, if that is not known yet. */
-  #partitionsAsked(request: Request): number {
-    if (!('template' in request)) return 1;
+  /** What a call that waits counts as in the memory of its space. */
+  #chargeOf(request: Request, { streamBytes = 0 }: AnswerListener): Charge {
+    const { partitions, template } = this.#targetOf(request);
+    const parts =
+      partitions.length + (request.kind === 'commit' ? request.transaction.reads.length : 0);
+    const bytes =
+      waitingCallBytes + streamBytes + parts * waitingPartBytes + 2 * requestBytes(request);
+    return {
+      space: this.#spaceOf(request),
+      use: 'waits',
+      bytes,
+      templates: template && [template],
+    };
+  }
+
+  /** 0 if this node does not know the space yet. */
+  #spaceOf(request: Request): SpaceId {
+    const space = 'space' in request ? this.#maker.spaces.resolve(request.space) : undefined;
+    return space === undefined || isFailure(space) ? (0 as SpaceId) : space.id;
+  }
+
+  /** The template of a request, and the partitions that get it. All, if that is not known yet. */
+  #targetOf(request: Request): { partitions: readonly PartitionId[]; template?: Template } {
     const { spaces } = this.#maker;
+    const { partitions } = spaces.lineage;
+    if (!('template' in request)) return { partitions: partitions.slice(0, 1) };
     const space = spaces.resolve(request.space);
-    if (isFailure(space) || request.template === undefined) return spaces.lineage.partitions.length;
-    const target = space.target(request.template, 'template');
-    return isFailure(target) ? 1 : target.partitions.length;
+    if (isFailure(space) || request.template === undefined) return { partitions };
+    const target = space.target(request.template, 'template', isWaiting(request));
+    return isFailure(target) ? { partitions: [] } : target;
   }
 
   /**
@@ -344,7 +378,7 @@ export class Router {
     const waits = waitMs > 0;
     const ends = waits && waitMs < Number.POSITIVE_INFINITY;
     const waitEndMs = ends ? now + waitMs : waits ? undefined : noWait;
-    this.#calls.add({
+    const open: OpenCall = {
       number,
       wireNumber: number,
       call: made,
@@ -353,7 +387,8 @@ export class Router {
       listener,
       tag,
       beganMs: now,
-      bytes,
+      // The memory of waiting calls has its own limit, so that they cannot keep out writes.
+      bytes: waits || bytes === 0 ? 0 : bytes + compiledBytes(made.query?.template),
       account: owner?.account,
       accountBytes: owner === undefined ? 0 : this.#accountBytes(request, bytes),
       use: useOf(request),
@@ -362,7 +397,9 @@ export class Router {
       ending: undefined,
       previous: undefined,
       next: undefined,
-    });
+    };
+    this.#calls.add(open);
+    if (waits) this.charges.set(open, this.#chargeOf(request, listener));
     if (!waits) this.#nextTimeoutMs = Math.min(this.#nextTimeoutMs, now + callMsMax);
     else if (waitEndMs !== undefined) this.#deadlines.set(number, waitEndMs);
     made.start();
@@ -584,6 +621,7 @@ export class Router {
     this.#detach();
     this.#unwatch();
     this.#calls.clear();
+    this.charges.releaseAll();
     this.#steps.clear();
   }
 
@@ -687,7 +725,10 @@ export class Router {
   #end(open: OpenCall): void {
     const { number, waitEndMs } = open;
     this.#calls.delete(open);
-    if (waitEndMs !== noWait) this.#deadlines.delete(number);
+    if (waitEndMs !== noWait) {
+      this.#deadlines.delete(number);
+      this.charges.release(open);
+    }
     if (this.#calls.size === 0) this.#settled?.();
   }
 
@@ -818,6 +859,15 @@ function isUpkeep({ kind }: Request): boolean {
   return kind === 'keep-session' || kind === 'acknowledge' || kind === 'close-session';
 }
 
+function isWaiting(request: Request): boolean {
+  return 'waitMs' in request && request.waitMs > 0;
+}
+
+/** Memory of a compiled template without the buffer that it is part of, which can be a whole batch of calls. */
+function compiledBytes(template: Template | undefined): number {
+  return template === undefined ? 0 : template.memoryBytes - template.bytes.length;
+}
+
 function isSearch(request: Request | undefined): boolean {
   return request?.kind === 'read' || request?.kind === 'count' || request?.kind === 'get';
 }
@@ -827,7 +877,7 @@ function useOf(request: Request): Use {
   if (isUpkeep(request)) return 'upkeep';
   // Otherwise a user with many waiting takes could never cancel jobs.
   if (heavyKinds.has(request.kind)) return 'requests';
-  return 'waitMs' in request && request.waitMs > 0 ? 'waits' : 'requests';
+  return isWaiting(request) ? 'waits' : 'requests';
 }
 
 function priorityOf(request: Request): Priority {

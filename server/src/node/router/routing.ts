@@ -131,7 +131,7 @@ export class RoutedSpace {
   }
 
   /**
-   * Compiles a template and finds the partitions that can contain matches. `lasts`: for waiting calls.
+   * Compiles a template and finds the partitions that can contain matches. `lasts`: for waiting calls and reads of transactions.
    * The result then does not keep the request's buffer in memory, and calls with the same template
    * share the compiled one.
    */

@@ -39,6 +39,8 @@ export interface Taken {
 export class MemoryLimit {
   /** Whether the server has other processes, which count towards the same limit. */
   readonly isShared: boolean;
+  /** What this process can use for objects if all processes use the same, in bytes. */
+  readonly usableBytes: number;
   readonly #clock: Clock;
   readonly #bytesMax: number;
   readonly #runtimeBytes: number;
@@ -60,6 +62,9 @@ export class MemoryLimit {
     this.#bytesMax = bytesMax;
     const spareBytes = Math.floor(bytesMax / processes) - usableBytesMin;
     this.#runtimeBytes = Math.min(runtimeBytes, Math.max(0, spareBytes));
+    const heapBytes = share * getHeapStatistics().heap_size_limit;
+    const ownBytes = Math.max(usableBytesMin, bytesMax / processes - this.#runtimeBytes);
+    this.usableBytes = Math.min(heapBytes, ownBytes);
     this.#taken = taken;
     this.#othersBytes = () => othersBytes() + (processes - 1) * this.#runtimeBytes;
   }

@@ -28,6 +28,7 @@ import type {
   TimestampMs,
   TupleId,
 } from '../../base/ids.ts';
+import { readTemplate } from '../fields.ts';
 import type { Command, Entry, NewTuple, Operation, SessionOperation } from '../gen/log.ts';
 import { type ReaderChange, readEntry, writeEntry } from '../gen/log.ts';
 import type { Merge } from '../gen/map.ts';
@@ -532,4 +533,16 @@ test('numbers out of range are rejected', (t) => {
     tuple: 1 as TupleId,
     space: 1 as SpaceId,
   });
+});
+
+test('a template that was read stays intact when the memory of its entry is reused', (t) => {
+  for (const length of [10, 1_000]) {
+    const encoded = encodeTemplate([{ matchers: [{ kind: 'actual', value: 'x'.repeat(length) }] }]);
+    const writer = new Writer(16);
+    writer.uint32(encoded.length);
+    const entry = Uint8Array.of(...writer.finish(), ...encoded);
+    const { bytes, start, end } = readTemplate(new Reader(entry));
+    entry.fill(0);
+    t.deepEqual([...bytes.subarray(start, end)], [...encoded]);
+  }
 });

@@ -1,5 +1,6 @@
 /** Rejects calls when a session, a partition or the memory has reached its limits. */
 
+import type { CallUse } from '../../../base/call-memory.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Mutate, Take } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
@@ -198,19 +199,13 @@ function sessionBusy(
   return { kind: 'rejected', reason: 'SESSION_BUSY', message };
 }
 
-/**
- * Returns why no more calls can wait in this partition, or undefined. While the node's memory is full,
- * only a few can, except those that may free memory.
- */
-export function tooManyWaiters(
-  { limits, ports }: LeaderContext,
-  others: number,
-  mayFreeMemory = false,
+/** Returns why calls can hold no more memory for a use, or undefined. See `CallMemory`. */
+export function rejectionOfMemory(
+  { charges }: LeaderContext,
+  space: SpaceId,
+  use: CallUse,
+  freesRoom = false,
 ): BusyRejection | undefined {
-  const isFull = !mayFreeMemory && others >= limits.waitersFullMax && ports.full() === 'memory';
-  const waitersMax = isFull ? limits.waitersFullMax : limits.waitersMax;
-  if (others < waitersMax) return undefined;
-  const reason = isFull ? " while its node's memory is full" : '';
-  const message = `${others} calls wait in this partition, limit ${waitersMax}${reason}`;
-  return { kind: 'rejected', reason: 'WAITERS_EXHAUSTED', message };
+  const rejection = charges.rejection(space, use, freesRoom);
+  return rejection && { kind: 'rejected', reason: rejection.reason, message: rejection.message };
 }

@@ -1,5 +1,6 @@
 import { Fifo } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
+import { Charges } from '../../../base/call-memory.ts';
 import type { CallId, LogIndex, PartitionId, RouterId, Term, TupleId } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
@@ -17,7 +18,7 @@ import { Conflicts } from './conflicts.ts';
 import { Holds } from './holds.ts';
 import { LoadSample } from './load-sample.ts';
 import { Locks } from './locks.ts';
-import { messageBytes } from './message-bytes.ts';
+import { chargeOf } from './message-bytes.ts';
 import { OpenReads } from './open-reads.ts';
 import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
 import { Budgets } from './space-budgets.ts';
@@ -57,6 +58,8 @@ export class LeaderContext {
   /** Decides which job is next, for tags whose definition needs that. */
   readonly queues: Queues;
   readonly budgets: Budgets = new Budgets(this);
+  /** The memory that calls hold at this leader. */
+  readonly charges: Charges;
   readonly load: LoadSample;
   /** Tuples that have become ready or unlocked. Waiting takes may get them. */
   readonly freed: TupleId[] = [];
@@ -67,8 +70,6 @@ export class LeaderContext {
   /** When the entries of `proposeLater` must be proposed. Infinity if there are none. */
   waitEndMs: number = Number.POSITIVE_INFINITY;
   readonly #waiting: [Command, Settle][] = [];
-  /** Size of the requests that wait, in bytes. See `keep`. */
-  #keptBytes = 0;
   #serials = 0;
   /** Numbers of entries since this leader began. */
   #proposed = 0;
@@ -85,13 +86,14 @@ export class LeaderContext {
     this.state = state;
     this.ports = ports;
     this.limits = state.limits;
+    this.charges = new Charges(ports.callMemory);
     this.locks = new Locks(this);
     this.load = new LoadSample(state, () => this.ports.timestampMs());
     this.indexes = new Indexes(this);
     this.matcher = new TupleMatcher(state, this.indexes, 'ready');
     this.allMatcher = new TupleMatcher(state, this.indexes, 'all');
     this.queues = new Queues(this);
-    this.searches = new Searches(state.tuples.observers);
+    this.searches = new Searches(state.tuples.observers, this.charges);
   }
 
   /** Monotonic time of the current message, entry or tick, in ms. */
@@ -197,27 +199,18 @@ export class LeaderContext {
   }
 
   /**
-   * Counts a request that waits for its session, a locked tuple or a search. If too many bytes already
-   * wait, returns why it must be rejected. The first request always fits. Call `release` when it
-   * continues.
+   * Charges a request that waits for its session, a lock or a search, or returns why there is no room for it. Call
+   * `release` when it continues. By default it can use the reserve, because it may complete a job.
    */
-  keep(
-    request: ToLeader,
-    bytesMax: number = this.limits.parkedBytesMax,
-  ): RequestRejection | undefined {
-    const bytes = messageBytes(request);
-    if (this.#keptBytes > 0 && this.#keptBytes + bytes > bytesMax) {
-      const message = `too many requests wait in this partition: they have ${this.#keptBytes} bytes`;
-      return { reason: 'WAITERS_EXHAUSTED', message };
-    }
-    this.#keptBytes += bytes;
-    return undefined;
+  keep(request: ToLeader, freesRoom = true): RequestRejection | undefined {
+    const charge = chargeOf(request);
+    const rejection = this.charges.rejection(charge.space, charge.use, freesRoom);
+    if (rejection === undefined) this.charges.set(request, charge);
+    return rejection;
   }
 
-  /** A request that `keep` has counted no longer waits. */
   release(request: ToLeader): void {
-    this.#keptBytes -= messageBytes(request);
-    assert(this.#keptBytes >= 0, 'only a request that waits can continue');
+    this.charges.release(request);
   }
 
   /** Checks what remains while no entry is in flight. `parked`: how many requests wait for their session. */
@@ -234,7 +227,7 @@ export class LeaderContext {
       this.#paused.length +
       this.awake.size;
     assert(
-      waiting > 0 || this.#keptBytes === 0,
+      waiting > 0 || ![...this.charges.holders()].some((holder) => 'change' in holder),
       'requests that no longer wait must need no memory',
     );
   }

@@ -1,11 +1,59 @@
-/** Estimates how much memory a waiting message uses. */
+/** Estimates the size of a message, and the memory that it needs while it waits. */
 
 import type { Template } from '@tuplet/proto';
+import type { Charge } from '../../../base/call-memory.ts';
+import type { SpaceId } from '../../../base/ids.ts';
 import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { PartChange, SettledClaim } from '../../../schema/gen/log.ts';
 
 /** Fixed overhead of a message, in bytes. */
 const overheadBytes = 512;
+
+/** Memory of a decoded change or key without its bytes, and of what continues a message that waits, in bytes. */
+const itemBytes = 512;
+const continuationBytes = 2_048;
+
+/** What a message counts as while it waits at a leader. */
+export function chargeOf(message: ToLeader): Charge {
+  const changes = changesOf(message);
+  const templates = changes.flatMap(({ action }) =>
+    action.kind === 'increment' ? action.template : [],
+  );
+  const { space, template } = subjectOf(message);
+  if (template !== undefined) templates.push(template);
+  const items = changes.length + itemsOf(message);
+  const bytes = messageBytes(message) + continuationBytes + items * itemBytes;
+  return { space, use: 'requests', bytes, templates };
+}
+
+function subjectOf(message: ToLeader): {
+  readonly space: SpaceId;
+  readonly template?: Template | undefined;
+} {
+  if ('query' in message) return message.query;
+  if (message.kind === 'sweep') return message.selection;
+  if (message.kind === 'mutate') return message.change;
+  // Receipts and the ends of takes do not name their space.
+  return 'space' in message ? message : { space: 0 as SpaceId };
+}
+
+function changesOf(message: ToLeader): readonly PartChange[] {
+  if ('transaction' in message) return message.transaction?.changes ?? [];
+  const isCommit = message.kind === 'mutate' && message.change.kind === 'commit';
+  return isCommit ? message.change.parts.flatMap(({ changes }) => changes) : [];
+}
+
+/** The tuples, keys and ids of a message, besides the changes of a transaction. */
+function itemsOf(message: ToLeader): number {
+  if (message.kind === 'get') return message.keys.length;
+  if (message.kind === 'validate') return message.reads.length;
+  if (message.kind === 'acknowledge') return message.receipts.length + message.returned.length;
+  if (message.kind !== 'mutate') return 0;
+  const { change } = message;
+  if (change.kind === 'commit')
+    return change.parts.reduce((sum, { reads }) => sum + reads.length, 0);
+  return change.kind === 'write' ? change.tuples.length : 0;
+}
 
 export function messageBytes(message: ToLeader): number {
   return (

@@ -3,6 +3,7 @@
  * its answer changes. So a check is valid exactly while its read is here.
  */
 import { FieldOffsets, hash32, matching, type Template } from '@tuplet/proto';
+import type { CallUse, Charge } from '../../../base/call-memory.ts';
 import { DeadlineHeap } from '../../../base/deadline-heap.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
@@ -12,7 +13,7 @@ import type { TupleState } from '../../../schema/gen/results.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
-import { type Place, type Waiting, WaitingIndex } from '../search/waiting-index.ts';
+import { type Place, placesBytes, type Waiting, WaitingIndex } from '../search/waiting-index.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** A read is valid for this long, in ms, unless its transaction waits. */
@@ -21,13 +22,12 @@ const readMsMax = 30_000;
 const heldBackMs = 500;
 /** If a new tuple is still there this long after it has woken a transaction, it wakes twice as many more. In ms. */
 const wakeMoreMs = 50;
-/** The open reads of a space can use this much memory in a partition, in bytes. Beyond that, the oldest ones go. */
-const spaceBytesMax = 64 * 1_024 * 1_024;
-/** A waiting transaction whose read was evicted runs again after this time, in ms. Its new read then evicts another. */
-const displacedMs = 5_000;
-/** Approximate memory of a read, and of each tuple or key in it, in bytes. */
-const readBytes = 600;
-const itemBytes = 100;
+/** A transaction that has no room to wait runs again after this time, in ms. */
+const noRoomMs = 5_000;
+/** Memory of a read with its wait, of a tuple in it, and of a key without its bytes, in bytes. A hold doubles that of a tuple. */
+const readBytes = 2_048;
+const tupleBytes = 384;
+const keyBytes = 640;
 /** `allOf` looks at this many tuples whose lease is over. With more, it assumes a conflict. */
 const expiredRowsMax = 4_096;
 
@@ -69,7 +69,7 @@ export class OpenRead {
   /** Number of entries in flight that rely on its hold. */
   pins = 0;
   /** Set while its transaction waits. It can then no longer commit. */
-  onChanged: ((pauseMs: number) => void) | undefined;
+  onChanged: (() => void) | undefined;
   listeners: Listener[] = [];
   /** See `ReadSet.hasStates`. */
   hasNewStates = false;
@@ -105,9 +105,7 @@ interface Waking {
 export class OpenReads implements RowObserver {
   readonly #context: LeaderContext;
   readonly #all = new Map<number, OpenRead>();
-  /** The oldest first. */
   readonly #bySpace = new SetMap<SpaceId, OpenRead>();
-  readonly #spaceBytes = new Map<SpaceId, number>();
   readonly #byTuple = new SetMap<TupleId, OpenRead>();
   readonly #byKey = new SetMap<number, OpenRead>();
   // If an entry changes too much to compare it all, these reads count as changed.
@@ -148,7 +146,7 @@ export class OpenReads implements RowObserver {
 
   /** With `holdMs`, newer transactions and takes must not change the read for that long. */
   open(space: SpaceId, age: number, set: ReadSet, holdMs: number): OpenRead {
-    const { state, nowMs, holds } = this.#context;
+    const { state, nowMs, holds, charges } = this.#context;
     this.#counter += 1;
     const read = new OpenRead(space, age, this.#counter, set);
     read.readAtMs = state.timestampMs;
@@ -160,12 +158,8 @@ export class OpenReads implements RowObserver {
     this.#listen(read, set.templates, this.#byTemplate);
     state.tuples.observers.add(this);
     if (holdMs > 0) holds.add(read, holdMs);
-    this.#countBytes(read, 1);
+    charges.set(read, chargeOf(read, 'requests'));
     if (set.hasStates) this.#stateReads += 1;
-    for (const oldest of this.#bySpace.get(space)) {
-      if ((this.#spaceBytes.get(space) ?? 0) <= spaceBytesMax) break;
-      this.#invalidate(oldest, displacedMs);
-    }
     return read;
   }
 
@@ -182,7 +176,7 @@ export class OpenReads implements RowObserver {
     const { space, set } = read;
     this.#ends.delete(read.counter);
     this.#bySpace.delete(space, read);
-    this.#countBytes(read, -1);
+    this.#context.charges.release(read);
     if (set.hasStates) this.#stateReads -= 1;
     for (const tuple of set.tuples) this.#byTuple.delete(tuple, read);
     for (const key of set.absentHashes) this.#byKey.delete(key, read);
@@ -206,6 +200,7 @@ export class OpenReads implements RowObserver {
 
   /** T9: ends the holds of these reads, and calls `onChanged` once, when one has changed. Returns a way to stop. */
   watch(space: SpaceId, ids: readonly ReadId[], onChanged: () => void): () => void {
+    const { charges } = this.#context;
     let reads = this.allOf(space, ids);
     if (reads?.some(({ hasNewStates }) => hasNewStates)) reads = undefined;
     let isStopped = false;
@@ -213,17 +208,21 @@ export class OpenReads implements RowObserver {
       for (const read of reads ?? []) this.close(read);
       reads = undefined;
     };
-    const changed = (pauseMs: number): void => {
+    const changed = (): void => {
       closeReads();
-      if (pauseMs === 0) onChanged();
-      else this.#context.later(pauseMs, () => isStopped || onChanged());
+      onChanged();
     };
     if (reads === undefined) this.closeAll(space, ids);
     if (reads === undefined) onChanged();
+    else if (charges.rejection(space, 'waits') !== undefined) {
+      closeReads();
+      this.#context.later(noRoomMs, () => isStopped || onChanged());
+    }
     for (const read of reads ?? []) {
       const { lacks, templates, isHeldBack } = read.set;
       read.onChanged = changed;
       this.#context.holds.end(read);
+      charges.set(read, chargeOf(read, 'waits'));
       if (isHeldBack) this.#ends.set(read.counter, this.#context.nowMs + heldBackMs);
       else this.#ends.delete(read.counter);
       if (lacks === undefined) continue;
@@ -372,10 +371,10 @@ export class OpenReads implements RowObserver {
     return tuples.bytesOf(row);
   }
 
-  #invalidate(read: OpenRead, pauseMs = 0): void {
+  #invalidate(read: OpenRead): void {
     if (read.state === 'closed') return;
     this.close(read);
-    read.onChanged?.(pauseMs);
+    read.onChanged?.();
   }
 
   #listen(read: OpenRead, templates: readonly Template[], index: WaitingIndex<Listener>): void {
@@ -398,13 +397,12 @@ export class OpenReads implements RowObserver {
     for (const listener of read.listeners) listener.index.remove(listener);
     read.listeners = [];
   }
+}
 
-  #countBytes({ space, set }: OpenRead, by: 1 | -1): void {
-    let bytes = readBytes + set.tuples.length * itemBytes;
-    for (const key of set.absent) bytes += itemBytes + key.length;
-    for (const { start, end } of set.templates) bytes += readBytes + end - start;
-    const total = (this.#spaceBytes.get(space) ?? 0) + by * bytes;
-    if (total > 0) this.#spaceBytes.set(space, total);
-    else this.#spaceBytes.delete(space);
-  }
+function chargeOf({ space, set, state }: OpenRead, use: CallUse): Charge {
+  const { tuples, absent, templates } = set;
+  let bytes = readBytes + tuples.length * tupleBytes * (state === 'offered' ? 2 : 1);
+  for (const key of absent) bytes += keyBytes + key.length;
+  for (const template of templates) bytes += readBytes / 4 + placesBytes(template);
+  return { space, use, bytes, templates };
 }

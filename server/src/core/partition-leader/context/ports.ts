@@ -1,5 +1,6 @@
 /** Functions that connect a leader to the rest of the node. */
 
+import type { CallMemory } from '../../../base/call-memory.ts';
 import type {
   LogIndex,
   PartitionId,
@@ -74,6 +75,7 @@ export interface LeaderPorts {
   heldFor(space: SpaceId): number;
   /** The memory of this node for the results of request ids in a space, in bytes. */
   requestBytesFor(space: SpaceId): number;
+  readonly callMemory: CallMemory;
   readonly map: MapInfo;
   /**
    * Whether the partition can propose more entries. Calls that continue after a wait check this.

@@ -6,6 +6,7 @@
 import type { SpaceId } from '../../../base/ids.ts';
 import { budgetBytesMin } from '../../../base/limits.ts';
 import type { Change, Mutate } from '../../../schema/gen/coordination.ts';
+import type { SpaceQuotas } from '../../../schema/gen/map.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import { claimExists } from '../../partition/jobs/job-life.ts';
 import { writtenTupleBytes } from '../../partition/sessions/sessions.ts';
@@ -85,8 +86,7 @@ export class Budgets {
 
   /** In bytes. Infinity if there is no limit. */
   budgetBytes(space: SpaceId): number {
-    const bytesMax = this.#context.ports.map.quotas.get(space)?.bytesMax ?? 0;
-    return bytesMax === 0 ? Number.POSITIVE_INFINITY : Math.max(budgetBytesMin, bytesMax);
+    return budgetOf(this.#context.ports.map.quotas.get(space));
   }
 
   /** Approximate size of the lists in the result of a change, in bytes. */
@@ -97,6 +97,12 @@ export class Budgets {
     if (change.kind !== 'settle') return 0;
     return 8 * change.claims.filter((claim) => !claimExists(this.#context.state, claim)).length;
   }
+}
+
+/** The budget of a space with these quotas, in bytes. Infinity if there is no limit. */
+export function budgetOf(quotas: SpaceQuotas | undefined): number {
+  const bytesMax = quotas?.bytesMax ?? 0;
+  return bytesMax === 0 ? Number.POSITIVE_INFINITY : Math.max(budgetBytesMin, bytesMax);
 }
 
 function hasStep(change: Change): boolean {

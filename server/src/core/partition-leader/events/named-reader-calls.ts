@@ -21,7 +21,6 @@ export class ReaderCalls {
   readonly #context: LeaderContext;
   readonly #takes: Takes;
   readonly #outboxMessages: OutboxMessages;
-  readonly #tuples = new WeakMap<NamedReader, EventTuples>();
   /** When each reader was served last. The one that has waited longest is next. */
   readonly #turns = new WeakMap<NamedReader, number>();
   /** The readers whose oldest events are in an entry in flight. */
@@ -92,8 +91,8 @@ export class ReaderCalls {
     const { ports, limits, partition: source } = this.#context;
     const record = ports.map.spaceById(space);
     if (record === undefined) return 0;
-    const maker = this.#tuples.get(reader) ?? new EventTuples(record, source, reader.options);
-    this.#tuples.set(reader, maker);
+    // Not kept, because a compiled template can need 60 times its size in each partition.
+    const maker = new EventTuples(record, source, reader.options);
     const tuples: NewTuple[] = [];
     let [bytes, through] = [0, 0];
     for (let at = 0; at < limits.batchTuplesMax; at += 1) {

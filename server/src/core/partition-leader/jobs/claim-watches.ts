@@ -8,7 +8,7 @@ import { claimExists, deadlineOf, interruption } from '../../partition/jobs/job-
 import type { Outcome } from '../../partition/outcome.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
-import { lockedTooLong, tooManyWaiters } from '../context/admission.ts';
+import { lockedTooLong, rejectionOfMemory } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 
 interface Watch {
@@ -16,8 +16,10 @@ interface Watch {
   readonly message: WatchClaim;
 }
 
-/** How many cancelled tuples a leader remembers with their reasons. */
-const cancelledMax = 10_000;
+/** Memory of a watch, in bytes. */
+const watchBytes = 1_024;
+/** A leader remembers the reasons of cancelled tuples in this many bytes: about 6,000 short ones. */
+const cancelledBytesMax = 1_048_576;
 
 /**
  * Tells workers that their claims have ended, or that their jobs are ending (semantics 5.18). A worker
@@ -28,11 +30,11 @@ export class ClaimWatches implements RowObserver {
   readonly #context: LeaderContext;
   /** The waiting requests, by claimed tuple, and then by router and call. */
   readonly #watches = new Map<TupleId, Map<string, Watch>>();
-  #count = 0;
   /** The keys of `#cancelled`, the oldest first. */
   readonly #order = new Fifo<TupleId>();
   /** Why tuples were cancelled. A watch can arrive after the cancel. */
   readonly #cancelled = new Map<TupleId, { readonly space: SpaceId; readonly reason: string }>();
+  #cancelledBytes = 0;
   /** The deadlines of watched jobs, by the partition's clock. */
   readonly #deadlines = new DeadlineHeap<TupleId>();
   /** Watched tuples that have changed in this turn. */
@@ -43,7 +45,7 @@ export class ClaimWatches implements RowObserver {
   }
 
   watch(from: RouterId, message: WatchClaim): void {
-    const { call, tuple, cancelled, waits } = message;
+    const { call, space, tuple, cancelled, waits } = message;
     this.#drop({ from, message });
     if (cancelled) return;
     if (!waits || this.#hasNews(message)) {
@@ -60,15 +62,15 @@ export class ClaimWatches implements RowObserver {
       return;
     }
     // A watch counts as a call that frees memory, because its worker will settle the claim.
-    const rejection = tooManyWaiters(this.#context, this.#count, true);
+    const rejection = rejectionOfMemory(this.#context, space, 'waits', true);
     if (rejection !== undefined) {
       this.#context.answer(from, call, rejection);
       return;
     }
     const watches = this.#watches.get(tuple) ?? new Map<string, Watch>();
     this.#watches.set(tuple, watches.set(callKey(from, call), { from, message }));
-    this.#count += 1;
-    const { state } = this.#context;
+    const { state, charges } = this.#context;
+    charges.set(message, { space, use: 'waits', bytes: watchBytes });
     this.#deadlines.set(tuple, deadlineOf(state, state.tuples.rowOf(tuple)));
     state.tuples.observers.add(this);
   }
@@ -96,15 +98,20 @@ export class ClaimWatches implements RowObserver {
   /** Without a reason, the tuple was not removed during a claim. */
   #ended(tuple: TupleId, space: SpaceId, reason: string | undefined): void {
     if (this.#watches.has(tuple)) this.#changed.add(tuple);
-    if (reason === undefined) return;
+    if (reason === undefined || this.#cancelled.has(tuple)) return;
     this.#cancelled.set(tuple, { space, reason });
     this.#order.push(tuple);
-    if (this.#order.size > cancelledMax) this.#cancelled.delete(this.#order.shift() as TupleId);
+    this.#cancelledBytes += reasonBytes(reason);
+    while (this.#cancelledBytes > cancelledBytesMax) {
+      const oldest = this.#order.shift() as TupleId;
+      this.#cancelledBytes -= reasonBytes(this.#cancelled.get(oldest)?.reason ?? '');
+      this.#cancelled.delete(oldest);
+    }
   }
 
   /** Finds the watched jobs that have missed their deadline. */
   tick(): void {
-    if (this.#count === 0) return;
+    if (this.#watches.size === 0) return;
     const nowMs = this.#context.ports.timestampMs();
     for (let late = this.#deadlines.takeDue(nowMs); late; late = this.#deadlines.takeDue(nowMs))
       this.#changed.add(late);
@@ -186,13 +193,20 @@ export class ClaimWatches implements RowObserver {
 
   #drop({ from, message: { call, tuple } }: Watch): void {
     const watches = this.#watches.get(tuple);
-    if (watches?.delete(callKey(from, call)) !== true) return;
-    this.#count -= 1;
+    const known = watches?.get(callKey(from, call));
+    if (watches === undefined || known === undefined) return;
+    watches.delete(callKey(from, call));
+    this.#context.charges.release(known.message);
     if (watches.size > 0) return;
     this.#watches.delete(tuple);
     this.#deadlines.delete(tuple);
-    if (this.#count === 0) this.#context.state.tuples.observers.delete(this);
+    if (this.#watches.size === 0) this.#context.state.tuples.observers.delete(this);
   }
+}
+
+/** Approximate memory of a remembered reason. */
+function reasonBytes(reason: string): number {
+  return 128 + 2 * reason.length;
 }
 
 function hasCancelled(outcome: Outcome): boolean {

@@ -14,8 +14,14 @@ import { namesTupleState } from '../../../schema/gen/results.ts';
 import { firstJobs, isSelectable, selectsWait } from '../../partition/jobs/cancel.ts';
 import { noRow, type Row, stateNumbers } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
-import { isDropped, rejectionOfFields, spaceDropped } from '../context/admission.ts';
+import {
+  isDropped,
+  rejectionOfFields,
+  rejectionOfMemory,
+  spaceDropped,
+} from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { chargeOf } from '../context/message-bytes.ts';
 import { rowBytes, work } from '../search/comparison-budget.ts';
 import { Search } from '../search/search.ts';
 import type { OutboxMessages } from '../tuples/outbox-delivery.ts';
@@ -77,8 +83,11 @@ export class Sweeps implements RowObserver {
     if (round === 'last') answer({ kind: 'nothing' });
     else if (isDropped(this.#context, selection.space)) answer(spaceDropped);
     else if (mismatch !== undefined) answer(mismatch);
-    else if (this.#countIn(selection.space) < sweepsMax) this.#begin(from, message);
-    else {
+    else if (this.#countIn(selection.space) < sweepsMax) {
+      const noRoom = rejectionOfMemory(this.#context, selection.space, 'requests', true);
+      if (noRoom === undefined) this.#begin(from, message);
+      else answer(noRoom);
+    } else {
       const text = `${sweepsMax} calls change jobs of the space by template in this partition, which is the limit; retry when one has finished`;
       answer({ kind: 'rejected', reason: 'WAITERS_EXHAUSTED', message: text });
     }
@@ -119,6 +128,7 @@ export class Sweeps implements RowObserver {
       this.hasSlices = true;
     };
     this.#sweeps.set(callKey(from, message.call), sweep);
+    this.#context.charges.set(sweep, chargeOf(message));
     this.#awaitChangers(sweep);
     state.tuples.observers.add(this);
     if (search.begin(limits.searchSliceRows * rowBytes)) found();
@@ -242,7 +252,9 @@ export class Sweeps implements RowObserver {
     if (!this.#outboxMessages.whenAllDelivered(answer)) sweep.answerAt = undefined;
   }
 
-  #drop({ from, message, search }: Sweep): void {
+  #drop(sweep: Sweep): void {
+    const { from, message, search } = sweep;
+    this.#context.charges.release(sweep);
     const { state, searches } = this.#context;
     if (search !== undefined) searches.drop(search);
     this.#sweeps.delete(callKey(from, message.call));

@@ -1,4 +1,5 @@
 /** A search that can continue over several turns, while its tuples change. */
+import type { Template } from '@tuplet/proto';
 import {
   FieldOffsets,
   type FieldPath,
@@ -108,6 +109,10 @@ export class Search implements SlicedSearch {
     this.#readOrder = query.order;
     if (query.order !== undefined && Number.isFinite(query.max))
       this.#first = new FirstMatches(query.order, query.max);
+  }
+
+  get template(): Template {
+    return this.#query.template;
   }
 
   get space(): SpaceId {

@@ -1,5 +1,6 @@
-import { matching } from '@tuplet/proto';
+import { matching, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
+import type { Charges } from '../../../base/call-memory.ts';
 import { type CallId, callKey, type RouterId, type SpaceId } from '../../../base/ids.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 
@@ -8,10 +9,13 @@ import type { RowObserver } from '../../partition/store/tuple-store.ts';
  * them. Additional searches wait, except for the first one of each space.
  */
 const searchesAtOnceMax = 8;
+/** Memory of a search that waits for its turn, in bytes. It can have the matches of its first slice. */
+const searchBytes = 16 * 1_024;
 
 /** What `Searches` needs of a search. See `Search`. */
 export interface SlicedSearch extends RowObserver {
   readonly space: SpaceId;
+  readonly template: Template;
   readonly isCostly: boolean;
   resume(bytesMax: number): boolean;
   restart(): void;
@@ -48,11 +52,13 @@ export class Searches {
   readonly #byCall = new Map<string, SlicedSearch>();
   /** Contains the searches that are running. */
   readonly #observers: Set<RowObserver>;
+  readonly #charges: Charges;
   /** Set during a slice. So after an exception, this is the call whose search has thrown it. */
   current: SearchCaller | undefined;
 
-  constructor(observers: Set<RowObserver>) {
+  constructor(observers: Set<RowObserver>, charges: Charges) {
     this.#observers = observers;
+    this.#charges = charges;
   }
 
   get count(): number {
@@ -63,6 +69,13 @@ export class Searches {
   add(caller: SearchCaller | undefined, search: SlicedSearch, done: () => void): void {
     const key = caller && callKey(caller.router, caller.call);
     this.#open.set(search, { caller, key, done });
+    const { space, template } = search;
+    this.#charges.set(search, {
+      space,
+      use: 'requests',
+      bytes: searchBytes,
+      templates: [template],
+    });
     if (key !== undefined) this.#byCall.set(key, search);
     this.#queueOf(search).add(search);
   }
@@ -71,6 +84,7 @@ export class Searches {
     const { key } = this.#open.get(search) ?? {};
     if (key !== undefined) this.#byCall.delete(key);
     this.#open.delete(search);
+    this.#charges.release(search);
     this.#observers.delete(search);
     this.#cheap.delete(search);
     this.#costly.delete(search);

@@ -13,6 +13,7 @@ import {
   missedBy,
   NumberMap,
   shapeOf,
+  type Template,
 } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
@@ -30,6 +31,9 @@ const waiterShapesMax = 64;
 const waiterPlacesMax = 16;
 /** A waiting call whose template is already compared costs as much as comparing this many bytes. */
 const placeBytes = rowBytes / 8;
+
+/** Memory of a place that has a line of its own, in bytes. */
+const lineBytes = 256;
 
 /** The properties of a waiting call that decide its place in a line. */
 export interface Waiting {
@@ -158,6 +162,16 @@ function lookupOf(pattern: CompiledPattern): Lookup | undefined {
     if (matcher.kind === 'any-of')
       return { fields: [field], hashes: matcher.keys.map((key) => hashOfKey(key)) };
   return undefined;
+}
+
+/** An upper bound of the memory that a call with this template needs in an index, in bytes. */
+export function placesBytes({ alternatives }: Template): number {
+  let places = 0;
+  for (const { matchers } of alternatives) {
+    const anyOf = matchers.find(({ kind }) => kind === 'any-of');
+    places += anyOf?.kind === 'any-of' ? Math.min(anyOf.keys.length, waiterPlacesMax) : 1;
+  }
+  return places * lineBytes;
 }
 
 /** The place of all other calls. */

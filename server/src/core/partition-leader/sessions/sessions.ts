@@ -373,12 +373,13 @@ export class SessionHome {
   }
 
   open(from: RouterId, { call, leaseMs, name, owner }: OpenSession): void {
-    const { state, limits } = this.#context;
-    if (state.sessions.counts.home >= limits.sessionsMax) {
+    const { state, limits, ports } = this.#context;
+    const isFull = ports.full() === 'memory';
+    if (state.sessions.counts.home >= (isFull ? limits.sessionsFullMax : limits.sessionsMax)) {
       this.#context.answer(from, call, {
         kind: 'rejected',
         reason: 'SESSIONS_EXHAUSTED',
-        message: `this partition already manages ${state.sessions.counts.home} sessions, which is the limit`,
+        message: `this partition already manages ${state.sessions.counts.home} sessions, which is the limit${isFull ? ' while its memory is full' : ''}`,
       });
       return;
     }

@@ -604,12 +604,12 @@ test('a tuple whose hand-over is in flight counts as present, even if its lease 
 });
 
 test('changes that wait for locked tuples are rejected beyond a limit', (t) => {
-  const group = newGroup(1, { parkedBytesMax: 600 });
+  const group = newGroup();
   const session = withSession(group);
   put(group, newTuple('counter', 5));
   group.receive(1, register(group, operation(session, 1), counter));
-  // Waiting takes do not count towards the limit.
   group.receive(1, { ...register(group, operation(session, 2), counter), waitEnded: true });
+  group.limitCalls('requests', group.callMemory.bytes.requests);
   increment(group, operation(session, 3));
   t.deepEqual(group.take('rejected'), []);
   increment(group, operation(session, 4));

@@ -15,6 +15,7 @@ import {
   type Value,
 } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
+import { CallMemory, type CallUse } from '../../../base/call-memory.ts';
 import {
   idIn,
   type LogIndex,
@@ -95,6 +96,12 @@ export class TestingPartition {
   growth: Growth | undefined;
   /** What other partitions of the node hold for each space, in bytes. */
   heldElsewhere = 0;
+  /** What the node can use for objects, in bytes. */
+  usableBytes: number = Number.POSITIVE_INFINITY;
+  readonly callMemory: CallMemory = new CallMemory({
+    usableBytes: () => this.usableBytes,
+    isFull: () => this.full === 'memory',
+  });
   readonly map: MapInfo & {
     quotas: ReadonlyMap<SpaceId, SpaceQuotas>;
     level: number;
@@ -151,6 +158,11 @@ export class TestingPartition {
     } satisfies Entry;
     this.#apply((this.state.appliedIndex + 1) as LogIndex, lead);
     leader.serve();
+  }
+
+  /** Lowers the memory of the node, so that a space has this many bytes for a use, or 50% more with the reserve. */
+  limitCalls(use: CallUse, bytes: number): void {
+    this.usableBytes = (bytes * (use === 'waits' ? 4 : 8) * 4) / 3;
   }
 
   receive(from: number, message: ToLeader): void {
@@ -253,6 +265,7 @@ export class TestingPartition {
         return this.overQuota;
       },
       heldFor: (space) => this.heldElsewhere + this.state.heldFor(space),
+      callMemory: this.callMemory,
       map: this.map,
       hasRoom: () => this.pending.length < this.inFlightMax,
       nowMs: () => this.nowMs,

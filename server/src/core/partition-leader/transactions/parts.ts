@@ -13,7 +13,8 @@ import type {
   Part,
   StoredRejection,
 } from '../../../schema/gen/log.ts';
-import type { RequestRejection } from '../../../schema/rejections.ts';
+import { type RequestRejection, rejected } from '../../../schema/rejections.ts';
+import { checksWork } from '../../partition/entry-work.ts';
 import { encodeKey } from '../../partition/grid/key-checks.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { type Footprint, nameOf } from '../../partition/store/intents.ts';
@@ -68,7 +69,7 @@ interface Next {
   readonly again: () => void;
   readonly giveUp: () => void;
   /** Call it before each wait. If it returns false, the part was rejected. */
-  readonly mayWait: (bytesMax?: number) => boolean;
+  readonly mayWait: (freesRoom?: boolean) => boolean;
 }
 
 export class Parts {
@@ -97,9 +98,9 @@ export class Parts {
       this.#leaveLine(request);
       if (!request.isCancelled) done(verdict);
     };
-    const mayWait = (bytesMax?: number): boolean => {
+    const mayWait = (freesRoom?: boolean): boolean => {
       if (request.sent === undefined || this.#kept.has(request)) return true;
-      const rejection = this.#context.keep(request.sent.message, bytesMax);
+      const rejection = this.#context.keep(request.sent.message, freesRoom);
       if (rejection === undefined) this.#kept.add(request);
       else end({ kind: 'rejected', ...rejection });
       return rejection === undefined;
@@ -168,6 +169,11 @@ export class Parts {
     if (isDropped(this.#context, space)) return spaceDropped;
     const reads = openReads.allOf(space, request.reads);
     if (reads === undefined || planned.kind === 'stale') return this.conflict(request);
+    // Collecting very many checks would stall the node before their entry is rejected.
+    const work = reads.reduce((sum, { set }) => sum + checksWork(set), 0);
+    const { entryWorkMax } = this.#context.limits;
+    if (work > entryWorkMax)
+      return { kind: 'veto', rejection: rejected('too-much-work', work, entryWorkMax) };
     if (planned.kind === 'locked')
       return this.#awaitIntent(request, planned.intent, undefined, next);
     if (planned.kind !== 'planned') return planned;
@@ -319,7 +325,7 @@ export class Parts {
 }
 
 /** Undefined without reads. */
-export function checksOf(reads: readonly OpenRead[], since: Checks['since']): Checks | undefined {
+function checksOf(reads: readonly OpenRead[], since: Checks['since']): Checks | undefined {
   if (reads.length === 0) return undefined;
   return {
     since,

@@ -38,7 +38,7 @@ export interface Planning {
   readonly hasReads?: boolean;
   readonly caller?: SearchCaller | undefined;
   /** Called before a search that needs more turns. If it returns false, the planning ends without a result. */
-  readonly mayWait?: (bytesMax: number) => boolean;
+  readonly mayWait?: (freesRoom: boolean) => boolean;
 }
 
 /**
@@ -222,8 +222,8 @@ class Planner {
       return candidates;
     };
     if (search.begin(limits.searchSliceRows * rowBytes)) return keep();
-    // Searches can take long, so they leave room for changes that wait for a tuple.
-    if (this.#planning.mayWait?.(limits.parkedBytesMax / 2) === false) return undefined;
+    // Searches can take long, so they leave the reserve to changes that wait for a tuple.
+    if (this.#planning.mayWait?.(false) === false) return undefined;
     const count = (this.#slowSearches.get(template) ?? 0) + 1;
     this.#slowSearches.set(template, count);
     if (count > slowSearchesMax) this.#done({ kind: 'stale' });

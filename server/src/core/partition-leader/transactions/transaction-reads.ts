@@ -38,9 +38,10 @@ import { comparePositions, noKey, sortKey } from '../../partition/store/order.ts
 import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Draft, exists, type Plan } from '../../partition/transactions/plan.ts';
 import { firstWrittenAtMs } from '../../partition/tuples/write.ts';
-import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admission.ts';
+import { answerTooLarge, lockedTooLong, rejectionOfMemory } from '../context/admission.ts';
 import { olderThan } from '../context/holds.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { chargeOf } from '../context/message-bytes.ts';
 import type { OpenRead, ReadSet } from '../context/open-reads.ts';
 import { countAnswerRow, rowBytes } from '../search/comparison-budget.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
@@ -118,7 +119,7 @@ export class TransactionReads {
   receive(from: RouterId, message: Read | Count | Get, transaction: Reading): void {
     const space = message.kind === 'read' ? message.query.space : message.space;
     const arrivalMs = this.#context.nowMs;
-    const call = {
+    const call: PendingRead = {
       from,
       message,
       space,
@@ -128,11 +129,19 @@ export class TransactionReads {
       isOver: false,
     };
     this.cancel(from, message.call);
+    // A take can free room. The reserve also lets a transaction that has begun reach its commit.
+    const freesRoom = transaction.takes || transaction.changes.length > 0;
+    const noRoom = rejectionOfMemory(this.#context, space, 'requests', freesRoom);
+    if (noRoom !== undefined) {
+      this.#context.answer(from, message.call, noRoom);
+      return;
+    }
     this.#pending.set(callKey(from, message.call), call);
     if (transaction.takes)
       this.#context.holds.keepOnly(space, transaction.age, takesOf(transaction));
     if (transaction.takes && transaction.conflicts === 0) this.#plan(call);
     else this.#awaitTurn(call);
+    if (!call.isOver) this.#context.charges.set(call, chargeOf(message));
   }
 
   /**
@@ -157,6 +166,7 @@ export class TransactionReads {
     if (call.isOver) return false;
     call.isOver = true;
     this.#pending.delete(callKey(call.from, call.message.call));
+    this.#context.charges.release(call);
     if (call.reservation !== undefined) this.#context.openReads.close(call.reservation);
     return true;
   }
@@ -342,11 +352,6 @@ export class TransactionReads {
   /** Runs a search over several turns. */
   #continue(call: PendingRead, plan: Plan, search: SlicedSearch, done: () => void): void {
     const { searches, openReads } = this.#context;
-    const rejection = tooManyWaiters(this.#context, searches.count);
-    if (rejection !== undefined) {
-      this.#fail(call, rejection);
-      return;
-    }
     // The plan refers to rows, which can be reused once their tuples are gone. So watch those tuples during the search.
     const planned = openReads.open(
       call.space,

@@ -1,11 +1,17 @@
 /** Confirms the reads of a transaction without changes, or waits until they change (protocol T7, T9). */
-import { type CallId, callKey, type RouterId } from '../../../base/ids.ts';
+import {
+  type CallId,
+  callKey,
+  type RouterId,
+  type SpaceId,
+  type TupleId,
+} from '../../../base/ids.ts';
 import type { Answer, Validate } from '../../../schema/gen/coordination.ts';
 import { describeRejection, rejected } from '../../../schema/rejections.ts';
-import { footprintOf } from '../../partition/transactions/commit.ts';
-import { lockedTooLong, tooManyWaiters } from '../context/admission.ts';
+import type { Footprint } from '../../partition/store/intents.ts';
+import { lockedTooLong } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { checksOf } from './parts.ts';
+import type { OpenRead } from '../context/open-reads.ts';
 
 const changed: Answer = { kind: 'rejected', ...describeRejection(rejected('conflict')) };
 
@@ -29,10 +35,10 @@ export class Validations {
     const { state, openReads, conflicts, blocked, ports } = this.#context;
     const { call, space, age } = message;
     const reads = openReads.allOf(space, message.reads);
-    const checks = reads && checksOf(reads, state.appliedIndex);
     const intent =
-      checks &&
-      state.intents.blockerOf(footprintOf(state, space, { effects: [], changedKeys: [] }, checks));
+      reads && state.intents.count > 0
+        ? state.intents.blockerOf(footprintOfReads(space, reads))
+        : undefined;
     if (intent !== undefined) {
       const giveUp = (): void => this.#context.answer(from, call, lockedTooLong);
       blocked.afterIntents([intent], age, () => this.#validate(from, message), giveUp);
@@ -63,11 +69,6 @@ export class Validations {
 
   #wait(from: RouterId, { call, space, reads }: Validate): void {
     const key = callKey(from, call);
-    const rejection = tooManyWaiters(this.#context, this.#waiting.size);
-    if (rejection !== undefined) {
-      this.#context.answer(from, call, rejection);
-      return;
-    }
     let isOver = false;
     const stop = this.#context.openReads.watch(space, reads, () => {
       isOver = true;
@@ -89,4 +90,16 @@ export class Validations {
       this.#waiting.delete(key);
     }
   }
+}
+
+/** Uses the hashes that the reads already have, because a transaction can read very many keys. */
+function footprintOfReads(space: SpaceId, reads: readonly OpenRead[]): Footprint {
+  const readTuples: TupleId[] = [];
+  const readKeys: number[] = [];
+  for (const { set } of reads) {
+    readTuples.push(...set.tuples);
+    readKeys.push(...set.absentHashes);
+  }
+  const templates = [...new Set(reads.flatMap(({ set }) => set.templates))];
+  return { space, effects: [], changedKeys: [], readTuples, readKeys, templates };
 }

@@ -65,7 +65,7 @@ export class OutboxMessages {
       done();
       return true;
     }
-    const canWait = this.#calls < this.#context.limits.waitersMax;
+    const canWait = this.#calls < this.#context.limits.deliveryWaitersMax;
     if (canWait) {
       this.#calls += 1;
       const written = (): void => {

@@ -5,14 +5,14 @@ import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Answer, Count, Get, Query, Read } from '../../../schema/gen/coordination.ts';
 import type { Intent, StoredRejection } from '../../../schema/gen/log.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
-import { describeRejection, rejected } from '../../../schema/rejections.ts';
+import { describeRejection, type RequestRejection, rejected } from '../../../schema/rejections.ts';
 import { keyWork } from '../../partition/entry-work.ts';
 import { encodeKey, type UniqueKey } from '../../partition/grid/key-checks.ts';
 import { contentBytes, described, rowContentBytes } from '../../partition/jobs/described.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
-import { answerTooLarge, lockedTooLong, tooManyWaiters } from '../context/admission.ts';
+import { answerTooLarge, lockedTooLong, rejectionOfMemory } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { countAnswerRow, lookupBytes, rowBytes } from '../search/comparison-budget.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
@@ -82,7 +82,7 @@ export class Reads implements RowObserver {
     if (tuple !== undefined) {
       const { intents, tuples } = this.#context.state;
       const intent = intents.changerOf(tuples.rowOf(tuple));
-      this.#afterIntents(from, message.call, intent ? [intent] : [], () =>
+      this.#afterIntents(from, message, intent ? [intent] : [], () =>
         this.#readOne(from, message, tuple),
       );
     } else if (waiting === undefined) this.#poll(new WaitingRead(from, message, this.#context));
@@ -115,9 +115,29 @@ export class Reads implements RowObserver {
   }
 
   /** T4: a call waits for the intents that it meets when it arrives. Later ones are concurrent with it. */
-  #afterIntents(from: RouterId, call: CallId, intents: readonly Intent[], run: () => void): void {
-    const giveUp = (): void => this.#context.answer(from, call, lockedTooLong);
-    this.#context.blocked.afterIntents(intents, Number.POSITIVE_INFINITY, run, giveUp);
+  #afterIntents(
+    from: RouterId,
+    message: Read | Count | Get,
+    intents: readonly Intent[],
+    run: () => void,
+  ): void {
+    const context = this.#context;
+    const fail = (rejection: RequestRejection): void =>
+      context.answer(from, message.call, { ...rejection, kind: 'rejected' });
+    const noRoom = intents.length > 0 ? context.keep(message, false) : undefined;
+    const after = (next: () => void) => (): void => {
+      context.release(message);
+      next();
+    };
+    if (intents.length === 0) run();
+    else if (noRoom !== undefined) fail(noRoom);
+    else
+      context.blocked.afterIntents(
+        intents,
+        Number.POSITIVE_INFINITY,
+        after(run),
+        after(() => fail(lockedTooLong)),
+      );
   }
 
   /** Reads by unique keys, all at one instant. If intents keep preventing that, the router needs a transaction. */
@@ -141,7 +161,7 @@ export class Reads implements RowObserver {
       else missing.push(position);
     }
     if (intents.length > 0 && !hasWaited)
-      this.#afterIntents(from, call, intents, () => this.get(from, message, true));
+      this.#afterIntents(from, message, intents, () => this.get(from, message, true));
     else if (intents.length > 0 && keys.length > 1)
       this.#context.answer(from, call, {
         kind: 'rejected',
@@ -155,7 +175,7 @@ export class Reads implements RowObserver {
 
   tally(from: RouterId, message: Count): void {
     const intents = this.#context.state.intents.changersOf(message.space, message.template);
-    this.#afterIntents(from, message.call, intents, () => this.#tally(from, message));
+    this.#afterIntents(from, message, intents, () => this.#tally(from, message));
   }
 
   #tally(from: RouterId, message: Count): void {
@@ -188,7 +208,7 @@ export class Reads implements RowObserver {
       say();
       return;
     }
-    const rejection = tooManyWaiters(this.#context, this.#context.searches.count);
+    const rejection = rejectionOfMemory(this.#context, space, 'requests');
     if (rejection === undefined) this.#context.searches.add({ router: from, call }, search, say);
     else this.#context.answer(from, call, rejection);
   }
@@ -300,11 +320,11 @@ export class Reads implements RowObserver {
     this.#context.searches.dropRouter(router);
   }
 
-  /** Adds a read to those that wait. Returns false if it was rejected because too many are waiting. */
+  /** Adds a read to those that wait. Returns false if it was rejected for lack of memory. */
   #wait(waiting: WaitingRead): boolean {
     if (waiting.place !== undefined) return true;
-    const { router, call } = waiting;
-    const rejection = tooManyWaiters(this.#context, this.#waiting.count);
+    const { router, call, charge } = waiting;
+    const rejection = rejectionOfMemory(this.#context, charge.space, charge.use);
     if (rejection !== undefined) {
       this.#context.answer(router, call, rejection);
       return false;
@@ -312,6 +332,7 @@ export class Reads implements RowObserver {
     if (this.#waiting.count === 0) this.#states.clear();
     for (const state of waiting.states) this.#states.add(state);
     this.#waiting.add(waiting);
+    this.#context.charges.set(waiting, charge);
     this.#context.state.tuples.observers.add(this);
     const calls = this.#calls.get(router);
     if (calls === undefined) this.#calls.set(router, new Map([[call, waiting]]));
@@ -322,6 +343,7 @@ export class Reads implements RowObserver {
   #remove(waiting: WaitingRead): void {
     if (waiting.search !== undefined) this.#context.searches.drop(waiting.search);
     this.#waiting.remove(waiting);
+    this.#context.charges.release(waiting);
     if (this.#waiting.count === 0) this.#context.state.tuples.observers.delete(this);
     const calls = this.#calls.get(waiting.router);
     calls?.delete(waiting.call);

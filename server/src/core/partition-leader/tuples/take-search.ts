@@ -55,6 +55,10 @@ export class TakeSearch<Choice> implements SlicedSearch, Known {
     this.#queues = context.queues.of(query.space);
   }
 
+  get template(): Template {
+    return this.#query.template;
+  }
+
   /** What `choose` has returned. Use it, like `rows`, in the turn in which the search ends. */
   get choice(): Choice {
     return present(this.#choice, 'the search must have ended');

@@ -34,7 +34,7 @@ import type { Command, NewTuple } from '../../../schema/gen/log.ts';
 import { storedOutcome } from '../../partition/apply.ts';
 import type { OperationOutcome } from '../../partition/outcome.ts';
 import type { Row } from '../../partition/store/rows.ts';
-import { minTooLarge, rejectionOfTake, tooManyWaiters } from '../context/admission.ts';
+import { minTooLarge, rejectionOfMemory, rejectionOfTake } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Settle } from '../context/ports.ts';
 import { rowBytes, work } from '../search/comparison-budget.ts';
@@ -170,12 +170,16 @@ export class Takes {
     const waiter = new Waiter(from, message, this.#context);
     this.#all.add(waiter);
     this.#match(waiter);
-    // A take with a match is always served, because that frees memory. One that searches may have a
-    // match.
+    if (waiter.state === 'gone') return;
+    // A take with a match is always served, because that frees memory. One that searches may have a match.
     const isSearching = waiter.search !== undefined;
-    if (waiter.state !== 'waiting' && !isSearching) return;
-    const tooMany = tooManyWaiters(this.#context, this.#all.count - 1, isSearching);
-    if (tooMany !== undefined) this.#end(waiter, tooMany);
+    const { charge } = waiter;
+    const noRoom =
+      waiter.state === 'waiting' || isSearching
+        ? rejectionOfMemory(this.#context, charge.space, charge.use, isSearching || waitEnded)
+        : undefined;
+    if (noRoom === undefined) this.#context.charges.set(waiter, charge);
+    else this.#end(waiter, noRoom);
   }
 
   /** W2: a take no longer waits. If a hand-over is in flight, its outcome is the answer. */
@@ -726,7 +730,7 @@ export class Takes {
    * search, its place in line, and its locks. `tuples` are those of its offer or its entry.
    */
   #enter(waiter: Waiter, state: WaiterState, tuples: readonly TupleId[] = noTuples): void {
-    const { locks, searches } = this.#context;
+    const { locks, searches, charges } = this.#context;
     assert(nextStates[waiter.state].includes(state), 'a take cannot enter this state now');
     if (waiter.search !== undefined) searches.drop(waiter.search);
     waiter.search = undefined;
@@ -741,7 +745,10 @@ export class Takes {
     }
     if (state === 'offered' || state === 'logged') locks.take(waiter, tuples);
     else locks.leave(waiter, waiter.tuples);
-    if (state === 'gone') this.#all.remove(waiter);
+    if (state === 'gone') {
+      this.#all.remove(waiter);
+      charges.release(waiter);
+    }
     waiter.tuples = tuples;
     waiter.state = state;
   }

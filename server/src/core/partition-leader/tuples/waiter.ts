@@ -1,11 +1,12 @@
 import { NumberMap } from '@tuplet/proto';
+import type { Charge } from '../../../base/call-memory.ts';
 import type { CallId, RouterId, TupleId } from '../../../base/ids.ts';
 import type { Query, Read, Take } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Queue } from '../search/queues/queue.ts';
 import type { SlicedSearch } from '../search/searches.ts';
-import type { Place, Waiting } from '../search/waiting-index.ts';
+import { type Place, placesBytes, type Waiting } from '../search/waiting-index.ts';
 
 /**
  * `waiting`: in line. `paused`: gets no tuples until it registers again, its search ends, or it can try
@@ -26,6 +27,9 @@ export const nextStates: Readonly<Record<WaiterState, readonly WaiterState[]>> =
   confirming: ['gone'],
   gone: [],
 };
+
+/** Memory of a waiting call without its template and its places in lines, in bytes. */
+const waitingCallBytes = 1_024;
 
 export const noTuples: readonly TupleId[] = [];
 
@@ -56,6 +60,14 @@ export class WaitingCall implements Waiting {
     // V8 stores whole numbers in less memory. If two calls have the same time, the serial decides.
     this.arrivalMs = Math.floor(context.nowMs - (query.waitedMs ?? 0));
     this.serial = context.nextSerial();
+  }
+
+  /** What it counts as while the leader keeps it. */
+  get charge(): Charge {
+    const { space, template } = this.query;
+    // Once its wait is over, a call stays only for a search, a lock or its entry.
+    const use = this.isWaitEnded ? 'requests' : 'waits';
+    return { space, use, bytes: waitingCallBytes + placesBytes(template), templates: [template] };
   }
 }
 

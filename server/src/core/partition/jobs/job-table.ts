@@ -18,6 +18,8 @@ const jobBytes = 200;
 const attemptBytes = 60;
 /** The same for a wait without its template, and for a tuple that a wait has taken. */
 const waitBytes = 150;
+/** What the objects of a step, or of the reason of a failure, need besides their texts. */
+const detailBytes = 384;
 const noRows: readonly Row[] = [];
 
 /**
@@ -214,8 +216,8 @@ function bytesOf({ failures, steps, wait, ending, origin, attempts }: Job): numb
   let bytes = jobBytes + bytesOfSteps(steps) + 2 * (ending?.reason.length ?? 0);
   bytes += origin.trace?.length ?? 0;
   if (wait !== undefined) bytes += waitBytes + wait.name.length + wait.template.length;
-  for (const { tuples } of steps) bytes += waitBytes * (tuples?.length ?? 0);
-  for (const reason of failures.reasons) bytes += 2 * reason.length;
+  for (const { tuples } of steps) bytes += detailBytes + waitBytes * (tuples?.length ?? 0);
+  for (const reason of failures.reasons) bytes += detailBytes + 2 * reason.length;
   for (const { worker, reason } of attempts) bytes += attemptBytes + worker.length + reason.length;
   return bytes;
 }

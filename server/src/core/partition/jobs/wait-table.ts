@@ -15,8 +15,9 @@ import type { ClaimKey, WaitRequest } from '../../../schema/gen/log.ts';
 
 /** How many combinations of fixed fields in a space have an index. All other waits share one line. */
 const shapesMax = 64;
-/** Approximate memory of a wait without its template, in bytes. */
-const waitBytes = 250;
+/** Approximate memory of a wait without its template, and of its place in a line, in bytes. */
+const waitBytes = 320;
+const placeBytes = 64;
 
 /** The waits with the same hash, the oldest first. Most lines have only one. */
 type Line = WaitRequest | Set<WaitRequest>;
@@ -78,8 +79,9 @@ export class WaitTable {
     // After a restore, the end of the job's last wait can be missing.
     if (last !== undefined) this.delete(last.job);
     this.#waits.set(wait.job.tuple, wait);
-    const { shapes } = this.#count(wait, 1);
-    for (const pattern of patternsOf(wait)) {
+    const patterns = patternsOf(wait);
+    const { shapes } = this.#count(wait, patterns.length, 1);
+    for (const pattern of patterns) {
       const own = shapeOf(pattern);
       const fields = shapes.size < shapesMax || shapes.has(own.join()) ? own : [];
       const shape = shapes.get(fields.join()) ?? { fields, lines: new Map() };
@@ -97,8 +99,9 @@ export class WaitTable {
     if (wait === undefined) return;
     this.#waits.delete(job.tuple);
     this.onDeleted?.(wait);
-    const { shapes } = this.#count(wait, -1);
-    for (const pattern of patternsOf(wait))
+    const patterns = patternsOf(wait);
+    const { shapes } = this.#count(wait, patterns.length, -1);
+    for (const pattern of patterns)
       for (const fields of [shapeOf(pattern), []]) {
         const lines = shapes.get(fields.join())?.lines;
         const hash = lineOf(pattern, fields);
@@ -128,10 +131,15 @@ export class WaitTable {
     return found;
   }
 
-  #count({ space, template }: WaitRequest, by: 1 | -1): { readonly shapes: Map<string, Shape> } {
+  #count(
+    { space, template }: WaitRequest,
+    places: number,
+    by: 1 | -1,
+  ): { readonly shapes: Map<string, Shape> } {
     const waits = this.#spaces.get(space) ?? { shapes: new Map(), bytes: 0 };
-    waits.bytes += by * (waitBytes + template.length);
-    this.#bytes += by * (waitBytes + template.length);
+    const bytes = waitBytes + template.length + places * placeBytes;
+    waits.bytes += by * bytes;
+    this.#bytes += by * bytes;
     if (waits.bytes > 0) this.#spaces.set(space, waits);
     else this.#spaces.delete(space);
     return waits;

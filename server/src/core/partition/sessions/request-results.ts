@@ -48,7 +48,7 @@ const forgottenMax = 256;
 const sharesMax = 1_024;
 
 /** Memory of a result in the table that finds it, in bytes. */
-const indexBytes = 64;
+const indexBytes = 96;
 
 const keys = new Writer(256);
 const hash: Hash64 = { low: 0, high: 0 };

@@ -20,7 +20,7 @@ const handedTupleBytes = 512;
 /** Size of each tuple in the result of a write, in bytes. */
 export const writtenTupleBytes = 32;
 /** Approximate memory of the objects of a stored result, in bytes. */
-const recordBytes = 256;
+const recordBytes = 448;
 /**
  * If a session's low watermark rises by at most this many numbers, the partition looks up each one
  * instead of scanning all operations of the session. 64 lookups cost no more than the sorting after

@@ -207,6 +207,6 @@ function bytesOf({ effects, changedKeys, readTuples, readKeys, templates }: Inte
   let bytes = items * itemBytes;
   for (const { contents, step } of effects)
     bytes += (contents?.bytes.length ?? 0) + (step?.result?.length ?? 0);
-  for (const { start, end } of templates) bytes += itemBytes + end - start;
+  for (const { memoryBytes } of templates) bytes += memoryBytes;
   return bytes;
 }

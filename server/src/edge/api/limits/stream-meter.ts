@@ -14,7 +14,7 @@ import type { Account, Use } from '../../../node/router/user-account.ts';
  * What an open stream counts without its headers and messages, in bytes. It needs only 20 KiB. Counting
  * more limits the smallest account to as many streams as a node opens in 100 ms.
  */
-const streamBytes = 32 * 1_024;
+export const streamBytes: number = 32 * 1_024;
 /** Memory of a received message without its content, in bytes. */
 const messageBytes = 512;
 /** Messages up to this size never wait for room, in bytes. So keep-alives always arrive. */

@@ -224,9 +224,11 @@ function follow(t: ExecutionContext, read: EventReader['read']) {
     close: () => undefined,
     read,
   };
+  const { router } = new RouterBench({ partitions: 1 });
   const handler = notifyHandler({
     unsent: new UnsentBytes({ perConnectionMax: 1, max: 1 }),
-    spaces: new RouterBench({ partitions: 1 }).router.spaces,
+    spaces: router.spaces,
+    charges: router.charges,
     checkTemplate: () => {},
     eventSources: {
       eventBytesMax: 100_000,

@@ -2,6 +2,7 @@ import test from 'ava';
 import { defaultSpace, tupleOf } from '../../../../sim/host-world.ts';
 import { Prng } from '../../../../test/prng.ts';
 import { rethrow } from '../../../base/assert.ts';
+import { CallMemory } from '../../../base/call-memory.ts';
 import type { Clock } from '../../../base/environment.ts';
 import type {
   LogIndex,
@@ -69,6 +70,7 @@ class Fixture {
     hooks: {
       send: (_to, message) => this.sent.push(message),
       sendLeader: () => undefined,
+      callMemory: new CallMemory(),
       damaged: new Set(),
       onBug: rethrow,
       room: { ...room, fullFor: () => this.full },
@@ -322,6 +324,7 @@ function threeReplicas(sent: FromLeader[] = []): Members<PartitionGroup> {
     const hooks = {
       send: (_to: unknown, message: FromLeader) => void sent.push(message),
       sendLeader: () => undefined,
+      callMemory: new CallMemory(),
       damaged: new Set(),
       onBug: rethrow,
       room,

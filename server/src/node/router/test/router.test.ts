@@ -885,7 +885,7 @@ test('a call counts for each partition in which it waits [10.10]', (t) => {
     const waiting = read({ template: bytes, waitMs: Number.POSITIVE_INFINITY });
     return Array.from({ length: 20 }).findIndex(() => bench.call(waiting, ann).answers.length > 0);
   };
-  t.deepEqual([accepted(template('job', any)), accepted(template(any, any))], [10, 4]);
+  t.deepEqual([accepted(template('job', any)), accepted(template(any, any))], [8, 4]);
 });
 
 test('watches of claims leave room for the calls that end these claims [5.18]', (t) => {

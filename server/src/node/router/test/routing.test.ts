@@ -24,7 +24,8 @@ for (const lasts of [false, true])
   });
 
 test('a call that waits gets a copy of a large template, even if an earlier step has compiled it', (t) => {
-  const { routed, large } = start();
+  const { routed } = start();
+  const large = template('copied', 'x'.repeat(100_000));
   t.true(targetOf(routed, large, false).template.bytes.buffer === large.buffer);
   t.false(targetOf(routed, large, true).template.bytes.buffer === large.buffer);
 });

@@ -1,6 +1,5 @@
 import test from 'ava';
 import type { LogIndex, TupleId } from '../../../../base/ids.ts';
-import type { StateLimits } from '../../../../base/limits.ts';
 import type { WatchClaim } from '../../../../schema/gen/coordination.ts';
 import type { StoredTuple } from '../../../../schema/gen/results.ts';
 import {
@@ -22,11 +21,11 @@ import {
 const job = template('job', any);
 
 /** A group with a claimed tuple. */
-function withClaim(limits: Partial<StateLimits> = {}): {
+function withClaim(): {
   readonly group: TestingPartition;
   readonly tuple: StoredTuple;
 } {
-  const group = newGroup(1, limits);
+  const group = newGroup();
   const session = withSession(group);
   put(group, newTuple('job', 1));
   const claim = { timeoutMs: undefined, failuresMax: 3, detached: false };
@@ -104,7 +103,8 @@ test('a request that does not wait is answered at once [5.18]', (t) => {
 });
 
 test('each request counts towards the limit, also if many are about one claim', (t) => {
-  const { group, tuple } = withClaim({ waitersMax: 2 });
+  const { group, tuple } = withClaim();
+  group.limitCalls('waits', 1_000);
   for (const call of [41, 42, 42, 43]) watch(group, tuple, { call });
   t.like(group.take('rejected'), [{ call: 43, reason: 'WAITERS_EXHAUSTED' }]);
   watch(group, tuple, { call: 41, cancelled: true });
@@ -113,7 +113,8 @@ test('each request counts towards the limit, also if many are about one claim', 
 });
 
 test('while memory is full, workers still learn about the end of their claims [5.18]', (t) => {
-  const { group, tuple } = withClaim({ waitersFullMax: 1 });
+  const { group, tuple } = withClaim();
+  group.limitCalls('waits', 4_000);
   group.full = 'memory';
   for (const call of [41, 42]) watch(group, tuple, { call });
   t.deepEqual(group.take('rejected'), []);

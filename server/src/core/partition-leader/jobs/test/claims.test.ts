@@ -407,7 +407,7 @@ test('a new leader delivers the pending results of the old one, and repeats none
 });
 
 test('while a receiver is down, few calls can wait for it, and no result is lost', (t) => {
-  const [here, there] = [newGroup(1, { waitersMax: 2 }), newGroup(2)];
+  const [here, there] = [newGroup(1, { deliveryWaitersMax: 2 }), newGroup(2)];
   const session = withSession(here);
   put(here, newTuple('job', 1));
   claim(here, session, 1);
@@ -426,7 +426,7 @@ test('while a receiver is down, few calls can wait for it, and no result is lost
 });
 
 test('a repeated call whose results have arrived is answered, however many calls wait [15.8]', (t) => {
-  const [here, there] = [newGroup(1, { waitersMax: 1 }), newGroup(2)];
+  const [here, there] = [newGroup(1, { deliveryWaitersMax: 1 }), newGroup(2)];
   const session = withSession(here);
   put(here, newTuple('job', 1), newTuple('job', 2));
   const completion = (sequence: number, partition: number): ToLeader => {

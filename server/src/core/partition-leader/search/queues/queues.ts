@@ -32,8 +32,8 @@ const addBytes = 8 * rowBytes;
 const fewRowsMax = 64;
 /** Maximum number of lasting indexes for the templates of a space. Each new job is compared with them. */
 const templatesMax = 64;
-/** A larger template gets no lasting index, in bytes. */
-const templateBytesMax = 4_096;
+/** Maximum memory of these templates together, in bytes. */
+const templatesBytesMax = 1_048_576;
 /** The template indexes of a queue can together have this many entries per job, and the spare ones. */
 const entriesPerJobMax = 3;
 const spareEntries = 4_096;
@@ -246,9 +246,9 @@ export class Queues implements RowObserver {
     const end = matching.bytes + limits.searchSliceRows * rowBytes;
     for (let row = walk.next(undefined, end); row !== noRow; row = walk.next(undefined, end))
       queue.list(index, row);
-    const count = this.of(space).reduce((sum, { templates }) => sum + templates.length, 0);
-    const canLast =
-      count < templatesMax && whole.end - whole.start <= templateBytesMax && !isCrowded(queue);
+    const others = this.of(space).flatMap(({ templates }) => templates);
+    const bytes = others.reduce((sum, each) => sum + each.templateBytes, added.templateBytes);
+    const canLast = others.length < templatesMax && bytes <= templatesBytesMax && !isCrowded(queue);
     if (!walk.isOver && !canLast) return undefined;
     if (!walk.isOver) {
       added.unread = state.tuples.oldest(space);

@@ -31,6 +31,11 @@ export class TemplateIndex {
     this.#rank = rank;
   }
 
+  /** Memory of its template after `detach`, in bytes. */
+  get templateBytes(): number {
+    return this.#whole.memoryBytes - this.#whole.bytes.length;
+  }
+
   /** Copies the template, so that it does not keep the memory of a whole request. */
   detach(): void {
     const { bytes, start, end } = this.#whole;

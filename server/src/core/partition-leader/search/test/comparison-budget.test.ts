@@ -298,7 +298,8 @@ test('no call scans very many tuples in one turn, in whatever state they are [2.
 });
 
 test('large changes with long searches do not block changes that wait for an entry in flight', (t) => {
-  const group = newGroup(1, { parkedBytesMax: 100_000, comparedBytesMax: 1_000 });
+  const group = newGroup(1, { comparedBytesMax: 1_000 });
+  group.limitCalls('requests', 200_000);
   const session = withSession(group);
   define(group, 'lock', { isUnique: true });
   put(group, ...Array.from({ length: 1_000 }, (_, at) => newTuple('job', at)));

@@ -328,7 +328,8 @@ test('S1: a session becomes known at its own home in the same way', (t) => {
 
 test('unknown session ids leave nothing in memory, whichever ids callers send', (t) => {
   const home = newGroup(1);
-  const other = newGroup(2, { parkedBytesMax: 20_000 });
+  const other = newGroup(2);
+  other.limitCalls('requests', 50_000);
   const receipt = (session: SessionId): void => {
     const lowWatermark = 7 as Sequence;
     other.receive(1, {
@@ -348,8 +349,8 @@ test('unknown session ids leave nothing in memory, whichever ids callers send', 
     other.receive(1, take(other, operation(session, 2), job));
   }
   deliverBetween(home, other);
-  const rejected = other.take('rejected');
-  t.deepEqual([other.take('stop').length, rejected.length], [25, 112]);
+  t.true(other.take('stop').length > 0 && other.take('rejected').length > 100);
+  t.is(other.callMemory.bytes.requests, 0);
   t.is(other.leader?.stats().parked, 0);
   const ended = openSession(home);
   other.receive(1, take(other, operation(ended, 1), job));
@@ -374,7 +375,8 @@ test('C5: a take that ends before its session is known here leaves no waiter', (
 });
 
 test('S1: parked requests beyond a limit are rejected, except the first', (t) => {
-  const group = newGroup(2, { parkedBytesMax: 3_000 });
+  const group = newGroup(2);
+  group.limitCalls('requests', 3_000);
   const session = openSession(newGroup(1));
   const bulk = newTuple('job', 'x'.repeat(4_000));
   for (const sequence of [1, 2, 3])

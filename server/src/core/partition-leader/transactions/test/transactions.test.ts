@@ -12,7 +12,7 @@ import { present } from '../../../../base/assert.ts';
 import type { TupleId } from '../../../../base/ids.ts';
 import { agesPerMs, type StateLimits } from '../../../../base/limits.ts';
 import type { Query, Reading, RequestedPart } from '../../../../schema/gen/coordination.ts';
-import type { ReadId } from '../../../../schema/gen/log.ts';
+import type { Command, ReadId } from '../../../../schema/gen/log.ts';
 import type { Merge } from '../../../../schema/gen/map.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
 import {
@@ -575,15 +575,43 @@ for (const place of ['the home', 'another partition'])
     t.true(answers(here).includes('10 committed'));
   });
 
-test('T9: waiting transactions that exceed the memory for reads do not wake each other at once [15.11]', (t) => {
+test('T9: a transaction without room to wait runs again later, and keeps out no read [15.11]', (t) => {
   const [here] = newPair();
-  for (let call = 1; call <= 1_200; call += 1) {
-    const reads = [counted(here, template('text', 'x'.repeat(60_000)))];
+  const waitOf = (call: number): void => {
+    const reads = [counted(here, template('text', call))];
     here.receive(1, { kind: 'validate', call, space: testSpace, age: 10, reads, waits: true });
-  }
+  };
+  here.limitCalls('waits', 20_000);
+  for (let call = 1; call <= 20; call += 1) waitOf(call);
   t.deepEqual(answers(here), []);
   pass(5_000, here);
-  t.true(answers(here).includes('1 CONFLICT'));
+  const woken = answers(here);
+  t.true(woken.includes('20 CONFLICT') && !woken.includes('1 CONFLICT'));
+});
+
+test('open reads are refused beyond the memory of their space, except those of takes [10.17]', (t) => {
+  const [here] = newPair();
+  const check = checkOf(here);
+  here.limitCalls('requests', here.callMemory.bytes.requests);
+  ask(here, {});
+  t.deepEqual(answers(here), ['900 WAITERS_EXHAUSTED']);
+  takeIn(here, query(accounts), { age: 1 });
+  t.is(here.take('found').length, 1);
+  commit(here, 1, part(here, [setting(1, 'b')], check));
+  t.deepEqual(answers(here), ['1 committed']);
+  here.elect();
+  t.deepEqual(here.callMemory.bytes, { waits: 0, requests: 0 });
+});
+
+test('a commit that has read too many keys is rejected before its checks are collected [10.15]', (t) => {
+  const here = newGroup(1, { entryWorkMax: 2_000 });
+  define(here, 'account', { isUnique: true });
+  const checks = ['b', 'c', 'd', 'e'].map((key) => checkOf(here, {}, key));
+  const applied: Command[] = [];
+  here.onApplied = (command) => applied.push(command);
+  commit(here, 1, part(here, [setting(1)], ...checks));
+  t.deepEqual(answers(here), ['1 REQUEST_TOO_LARGE']);
+  t.like(applied, [{ kind: 'commit', part: { checks: undefined } }]);
 });
 
 /** Twenty transactions wait for a job. The only job wakes the first one, which leaves it. */

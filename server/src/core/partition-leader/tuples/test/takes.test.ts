@@ -329,7 +329,8 @@ test('when a router disconnects, its waiters and offers are removed, but logged 
 });
 
 test('while memory is full, few takes and reads can wait, and the waiting ones still get tuples [10.1]', (t) => {
-  const group = newGroup(1, { waitersFullMax: 1 });
+  const group = newGroup();
+  group.limitCalls('waits', 12_000);
   const session = withSession(group);
   put(group, newTuple('tool', 1));
   group.receive(1, read(11, job));
@@ -352,7 +353,8 @@ test('while memory is full, few takes and reads can wait, and the waiting ones s
 });
 
 test('waiters beyond the limit are rejected', (t) => {
-  const group = newGroup(1, { waitersMax: 1 });
+  const group = newGroup();
+  group.limitCalls('waits', 1);
   const session = withSession(group);
   group.receive(1, register(group, operation(session, 1), job));
   group.receive(1, register(group, operation(session, 2), job));
@@ -363,7 +365,8 @@ test('waiters beyond the limit are rejected', (t) => {
 });
 
 test('takes whose search takes long count towards that limit', (t) => {
-  const group = newGroup(1, { waitersMax: 2, comparedBytesMax: 64 });
+  const group = newGroup(1, { comparedBytesMax: 64 });
+  group.limitCalls('waits', 2_400);
   const session = withSession(group);
   put(group, ...Array.from({ length: 10 }, (_, n) => newTuple('tool', n)));
   for (const n of [1, 2, 3]) group.receive(1, register(group, operation(session, n), job));
