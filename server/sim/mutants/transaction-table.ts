@@ -81,8 +81,8 @@ export const transactionMutants: readonly Mutant[] = [
   one(
     'T5: a partition never asks about an intent',
     participant,
-    'if (askAtMs !== undefined)',
-    'if (false)',
+    'watched.askAtMs <= nowMs',
+    'false',
   ),
   one(
     'T5: the home aborts an attempt that is still open',

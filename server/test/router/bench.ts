@@ -1,6 +1,7 @@
 /** A router with a clock that tests advance, and partitions that record their messages. */
 
 import { encodeTemplate, encodeTuple, type MatcherSpec, type Value } from '@tuplet/proto';
+import { CallMemory } from '../../src/base/call-memory.ts';
 import { DeadlineHeap } from '../../src/base/deadline-heap.ts';
 import type { Cancel, Clock } from '../../src/base/environment.ts';
 import type {
@@ -116,6 +117,7 @@ export class RouterBench {
     options: {
       partitions?: number;
       limits?: Partial<RouterLimits>;
+      callMemory?: CallMemory;
       splits?: readonly Split[];
     } = {},
   ) {
@@ -127,6 +129,7 @@ export class RouterBench {
       id: 7,
       clock: this.clock,
       partitions: this.#partitions(count, splits),
+      callMemory: options.callMemory ?? new CallMemory(),
       ...(options.limits === undefined ? {} : { limits: options.limits }),
     });
   }

@@ -58,6 +58,8 @@ const accountPartitionBytes = 512;
 /** Memory of a waiting call in the router and on its Exchange, and what each partition and each read adds, in bytes. */
 const waitingCallBytes = 3_072;
 const waitingPartBytes = 256;
+/** So many takes without room to wait can search at a time. Thousands that retry would fill all partitions' queues. */
+const probesMax = 16;
 /** Small requests that cause much work: they make more calls, or keep the ids of all their matches. */
 const heavyKinds: ReadonlySet<Request['kind']> = new Set([
   'change-jobs',
@@ -157,6 +159,8 @@ export class Router {
   readonly #unwatch: Cancel;
   readonly #onEnded: ((kind: Request['kind'], tookMs: number) => void) | undefined;
   #nextCall: CallId = 1;
+  /** The takes that had no room to wait, and search once instead. Some may have ended. */
+  #probes: CallId[] = [];
   /** Version of the map when the router last looked for dropped spaces. */
   #mapEpoch: number;
   /** Total size of the messages sent to leaders, in bytes. */
@@ -249,7 +253,18 @@ export class Router {
    */
   call(request: Request, listener: AnswerListener, tag = 0, owner?: SessionOwner): CallId {
     this.#overloaded = undefined;
-    const rejection = this.#rejection(request, owner);
+    const noRoom = isWaiting(request) ? this.#noRoomToWait(request) : undefined;
+    if (noRoom !== undefined && request.kind === 'take' && this.#canProbe) {
+      const probe = this.call(
+        { ...request, waitMs: 0 },
+        failingIfNothing(listener, noRoom),
+        tag,
+        owner,
+      );
+      this.#probes.push(probe);
+      return probe;
+    }
+    const rejection = this.#rejection(request, owner) ?? noRoom;
     if (rejection !== undefined) {
       listener(rejection, tag, 0);
       return this.#newNumber();
@@ -259,6 +274,18 @@ export class Router {
     if (owner === undefined) return this.#begin(named, listener, tag, bytes);
     const hears = request.kind === 'open-session' ? owner.opening(listener) : listener;
     return this.#begin(owner.signed(named), hears, tag, bytes, owner);
+  }
+
+  /** Semantics 10.17. Workers can use the reserve, because they free room. */
+  #noRoomToWait(request: Request): Failure | undefined {
+    const isWork =
+      request.kind === 'watch-claim' || (request.kind === 'take' && request.claim !== undefined);
+    return this.charges.rejection(this.#spaceOf(request), 'waits', isWork);
+  }
+
+  get #canProbe(): boolean {
+    this.#probes = this.#probes.filter(this.#isOpen);
+    return this.#probes.length < probesMax;
   }
 
   /** Names the client in a claim, unless the space is known to have no history (semantics 13.4). */
@@ -280,12 +307,6 @@ export class Router {
     const isWatch = request.kind === 'watch-claim' && request.waitMs === Number.POSITIVE_INFINITY;
     if (isWatch && this.#calls.size >= watchesShare * this.#limits.callsMax) return tooManyWatches;
     if (this.#calls.bytes >= this.#limits.openBytesMax) return tooManyBytes;
-    if (isWaiting(request)) {
-      // A take may have a match. If it has none, its leader checks again, without the reserve.
-      const freesRoom = request.kind === 'take' || request.kind === 'watch-claim';
-      const noRoom = this.charges.rejection(this.#spaceOf(request), 'waits', freesRoom);
-      if (noRoom !== undefined) return noRoom;
-    }
     if (owner === undefined) return undefined;
     const { account } = owner;
     // If the user has too many unread answers, reject now: the reply would be built only to be dropped.
@@ -857,6 +878,13 @@ export class Router {
  */
 function isUpkeep({ kind }: Request): boolean {
   return kind === 'keep-session' || kind === 'acknowledge' || kind === 'close-session';
+}
+
+/** Replaces the answer "nothing found", which would be too early for a take that wanted to wait. */
+function failingIfNothing(listener: AnswerListener, failure: Failure): AnswerListener {
+  const failing: AnswerListener = (answer, tag, tookMs) =>
+    listener(answer.kind === 'nothing' ? failure : answer, tag, tookMs);
+  return Object.assign(failing, listener);
 }
 
 function isWaiting(request: Request): boolean {

@@ -1,6 +1,7 @@
 import { encodeValue } from '@tuplet/proto';
 import test from 'ava';
 import { any, RouterBench, space, stored, template, tuple } from '../../../../test/router/bench.ts';
+import { CallMemory } from '../../../base/call-memory.ts';
 import {
   idIn,
   type LogIndex,
@@ -849,6 +850,24 @@ test('a router rejects calls while its open ones use too much memory', (t) => {
   bench.sent();
   bench.call(write());
   bench.one('mutate');
+});
+
+test('without room to wait, a few takes search once, and reads are rejected [10.17]', (t) => {
+  const bench = new RouterBench({ callMemory: new CallMemory({ usableBytes: () => 1 }) });
+  const take = (sequence: number) =>
+    bench.call(takeOf({ ...operation, sequence: sequence as Sequence }, template('job', any)));
+  const waiting = bench.call(read());
+  t.is(reasonOf(bench.call(read()).answers[0]), 'WAITERS_EXHAUSTED');
+  bench.sent();
+  const first = take(1);
+  const message = bench.one('take');
+  t.true(message.waitEnded);
+  bench.reply(message, message.to, { kind: 'nothing' });
+  t.is(reasonOf(first.answers[0]), 'WAITERS_EXHAUSTED');
+  for (let sequence = 2; sequence < 100; sequence += 1) take(sequence);
+  t.is(bench.sent().length, 16);
+  bench.router.abandon(waiting.number);
+  t.deepEqual(bench.call(read()).answers, []);
 });
 
 /** A user with an account of 100 kB. */
