@@ -85,7 +85,7 @@ export class Mutations {
     const { tuple, settlement } = claim;
     if (settlement.kind !== 'fail') return claim;
     const { state, budgets } = this.#context;
-    const row = state.tuples.rowOf(tuple);
+    const row = state.tuples.rowIn(space, tuple);
     const reason = budgets.fittingReason(space, settlement.reason);
     const errors =
       row === noRow ? 0 : state.tuples.rows.failures(row) - state.jobs.of(row).failures.crashes;

@@ -234,10 +234,11 @@ function applyCommit(state: PartitionParts, command: CommitCommand): Outcome {
 /** T4: the outcome of an entry that must wait, because an intent relies on one of these tuples. */
 function lockedBy(
   { tuples, intents }: PartitionParts,
+  space: SpaceId,
   ids: readonly TupleId[],
 ): Outcome | undefined {
   for (const id of intents.count > 0 ? ids : []) {
-    const intent = intents.protectorOf(tuples.rowOf(id));
+    const intent = intents.protectorOf(tuples.rowIn(space, id));
     if (intent !== undefined) return { kind: 'miss', intent };
   }
   return undefined;
@@ -256,7 +257,7 @@ function applyHand(state: PartitionParts, command: HandCommand): Outcome {
       return { kind: 'miss' };
     rows.push(row);
   }
-  if (lockedBy(state, command.tuples)) return { kind: 'miss' };
+  if (rows.some((row) => state.intents.protectorOf(row))) return { kind: 'miss' };
   if (!admitsTake(state, rows, command.claim)) return { kind: 'miss' };
   const result = handOver(state, operation, rows, command.claim);
   return { kind: 'result', result };
@@ -282,7 +283,7 @@ function applyReceipt(state: PartitionParts, command: ReceiptCommand): Outcome {
 }
 
 function applyCancel(state: PartitionParts, command: CancelCommand): Outcome {
-  const early = begin(state, command.operation) ?? lockedBy(state, [command.tuple]);
+  const early = begin(state, command.operation) ?? lockedBy(state, command.space, [command.tuple]);
   if (early !== undefined) return early;
   const identity = identityIfHere(state, command, [command]);
   return finish(state, identity, { kind: 'cancelled', found: cancelOrStop(state, command) });
@@ -290,12 +291,11 @@ function applyCancel(state: PartitionParts, command: CancelCommand): Outcome {
 
 /** Renews the lease of a tuple in any state. An expired lease cannot be renewed. */
 function applyRenew(state: PartitionParts, command: RenewCommand): Outcome {
-  const early = begin(state, command.operation) ?? lockedBy(state, [command.tuple]);
+  const early = begin(state, command.operation) ?? lockedBy(state, command.space, [command.tuple]);
   if (early !== undefined) return early;
-  const row = state.tuples.rowOf(command.tuple);
+  const row = state.tuples.rowIn(command.space, command.tuple);
   const { rows } = state.tuples;
-  const found =
-    row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.timestampMs;
+  const found = row !== noRow && rows.leaseEndMs(row) > state.timestampMs;
   if (found) state.tuples.renew(row, endOf(state.timestampMs, command.leaseMs));
   const leaseEndMs = found ? finite(rows.leaseEndMs(row)) : undefined;
   const identity = identityIfHere(state, command, [command]);
@@ -305,7 +305,7 @@ function applyRenew(state: PartitionParts, command: RenewCommand): Outcome {
 /** E6 `SETTLE`. */
 function applySettle(state: PartitionParts, command: SettleCommand): Outcome {
   const claimed = command.claims.map(({ tuple }) => tuple);
-  const early = begin(state, command.operation) ?? lockedBy(state, claimed);
+  const early = begin(state, command.operation) ?? lockedBy(state, command.space, claimed);
   if (early !== undefined) return early;
   if (state.dropped.has(command.space)) return { kind: 'miss' };
   const rejection = stepsRejection(state, command);
@@ -320,10 +320,10 @@ function applySettle(state: PartitionParts, command: SettleCommand): Outcome {
  */
 function identityIfHere(
   { tuples, family }: PartitionParts,
-  command: Pick<UnchangedCommand, 'operation' | 'space'>,
+  command: Pick<SettleCommand, 'operation' | 'space'>,
   named: readonly { readonly tuple: TupleId }[],
 ): Pick<UnchangedCommand, 'operation' | 'space'> {
-  const isHere = named.some(({ tuple }) => tuples.rowOf(tuple) !== noRow);
+  const isHere = named.some(({ tuple }) => tuples.rowIn(command.space, tuple) !== noRow);
   return isHere || family.splits.length === 0 ? command : { ...command, operation: undefined };
 }
 

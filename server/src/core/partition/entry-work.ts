@@ -40,7 +40,7 @@ export function callWork(state: GridParts, command: Command): number {
     case 'prepare':
       return partWork(state, command.part);
     case 'settle':
-      return sum(state, command.claims, (claim) => claimWork(state, claim));
+      return sum(state, command.claims, (claim) => claimWork(state, command.space, claim));
     // These change one tuple, or as many as fit into one answer.
     case 'cancel':
     case 'renew':
@@ -130,7 +130,10 @@ function changeWork(state: GridParts, space: SpaceId, { action, target }: PartCh
     case 'take':
       return targetWork;
     case 'claim':
-      return jobsWork(state, [action.claim.tuple]) + (action.step?.result?.length ?? 0);
+      return (
+        jobWork(state, state.tuples.rowIn(space, action.claim.tuple)) +
+        (action.step?.result?.length ?? 0)
+      );
     default:
       return unreachable(action);
   }
@@ -145,9 +148,9 @@ function stepCheckWork(state: GridParts, row: Row, { name, wait }: Step): number
 }
 
 /** The work of ending or continuing a claim. */
-function claimWork(state: GridParts, claim: SettledClaim): number {
+function claimWork(state: GridParts, space: SpaceId, claim: SettledClaim): number {
   const { settlement } = claim;
-  const row = state.tuples.rowOf(claim.tuple);
+  const row = state.tuples.rowIn(space, claim.tuple);
   if (settlement.kind === 'step' && isStepCheck(settlement))
     return stepCheckWork(state, row, settlement);
   if (settlement.kind === 'step' || settlement.kind === 'begin' || settlement.kind === 'extend')

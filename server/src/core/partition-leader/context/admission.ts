@@ -138,7 +138,7 @@ export function rejectionOfChange(
     rejection ??= rejectionOfGrowth(context, growthOfParts(change));
   if (change.kind === 'settle') {
     // The steps of lost claims are not stored, and their worker must not wait for room.
-    const open = change.claims.filter((each) => claimExists(context.state, each));
+    const open = change.claims.filter((each) => claimExists(context.state, space, each));
     rejection ??= rejectionOfGrowth(context, growthOfSettlements(space, open));
   }
   return rejection ?? (operation?.kind === 'session' ? sessionBusy(context, operation) : undefined);

@@ -95,7 +95,10 @@ export class Budgets {
     if (change.kind === 'commit' && change.isBatch)
       return change.parts.reduce((sum, { changes }) => sum + 8 * changes.length, 0);
     if (change.kind !== 'settle') return 0;
-    return 8 * change.claims.filter((claim) => !claimExists(this.#context.state, claim)).length;
+    return (
+      8 *
+      change.claims.filter((claim) => !claimExists(this.#context.state, change.space, claim)).length
+    );
   }
 }
 

@@ -51,7 +51,7 @@ export class ClaimWatches implements RowObserver {
     if (!waits || this.#hasNews(message)) {
       const { state, blocked, ports } = this.#context;
       // T4: an intent can belong to a completion that has already committed.
-      const intent = state.intents.changerOf(state.tuples.rowOf(tuple));
+      const intent = state.intents.changerOf(state.tuples.rowIn(message.space, tuple));
       blocked.afterIntents(
         intent ? [intent] : [],
         Number.POSITIVE_INFINITY,
@@ -150,12 +150,8 @@ export class ClaimWatches implements RowObserver {
       for (const watch of watches.values()) if (watch.from === from) this.#drop(watch);
   }
 
-  #exists({ space, tuple, revision }: WatchClaim): boolean {
-    const { state } = this.#context;
-    const { rows } = state.tuples;
-    return (
-      claimExists(state, { tuple, revision }) && rows.space(state.tuples.rowOf(tuple)) === space
-    );
+  #exists(message: WatchClaim): boolean {
+    return claimExists(this.#context.state, message.space, message);
   }
 
   #hasNews(message: WatchClaim): boolean {

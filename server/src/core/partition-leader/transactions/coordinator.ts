@@ -116,7 +116,7 @@ export class Coordinator {
     const stage = this.#stages.stageOf(change);
     if (stage !== undefined) this.#stages.observe(space, stage);
     const { changes: requested = [], reads = [] } = parts[0] ?? {};
-    const { changes, missing } = withoutMovedClaims(this.#context, requested);
+    const { changes, missing } = withoutMovedClaims(this.#context, space, requested);
     const isWork = parts.some((part) => part.changes.some(({ action }) => action.kind === 'claim'));
     const isPart = parts.length > 1;
     // Defer the quota check until the other parts have reported how much they free.

@@ -1,4 +1,5 @@
 /** A claim from before a split can be in several partitions, so its commit names it in each of them (protocol Y7). */
+import type { SpaceId } from '../../../base/ids.ts';
 import type { CommitChange } from '../../../schema/gen/coordination.ts';
 import type { PartChange } from '../../../schema/gen/log.ts';
 import { noRow } from '../../partition/store/rows.ts';
@@ -7,9 +8,10 @@ import type { LeaderContext } from '../context/leader-context.ts';
 /** Leaves out the claims that are not in this partition. `missing` has their positions. */
 export function withoutMovedClaims(
   context: LeaderContext,
+  space: SpaceId,
   all: readonly PartChange[],
 ): { readonly changes: readonly PartChange[]; readonly missing: readonly number[] } {
-  const missing = positionsOfClaims(context, all, 'missing');
+  const missing = positionsOfClaims(context, space, all, 'missing');
   if (missing.size === 0) return { changes: all, missing: [] };
   return { changes: all.filter(({ position }) => !missing.has(position)), missing: [...missing] };
 }
@@ -21,7 +23,7 @@ export function withoutMovedClaims(
 export function withoutOtherHolders(context: LeaderContext, change: CommitChange): CommitChange {
   const [own, ...others] = change.parts;
   if (own === undefined || others.length === 0) return change;
-  const found = positionsOfClaims(context, own.changes, 'found');
+  const found = positionsOfClaims(context, change.space, own.changes, 'found');
   if (found.size === 0) return change;
   const needed = others
     .map((part) => ({ ...part, changes: part.changes.filter((each) => !found.has(each.position)) }))
@@ -32,12 +34,13 @@ export function withoutOtherHolders(context: LeaderContext, change: CommitChange
 /** The positions of the claims that are found or missing here. Considers only claims that a split may have moved. */
 function positionsOfClaims(
   { state }: LeaderContext,
+  space: SpaceId,
   changes: readonly PartChange[],
   wanted: 'found' | 'missing',
 ): ReadonlySet<number> {
   const isWanted = ({ action }: PartChange): boolean =>
     action.kind === 'claim' &&
     action.holders > 1 &&
-    (state.tuples.rowOf(action.claim.tuple) === noRow) === (wanted === 'missing');
+    (state.tuples.rowIn(space, action.claim.tuple) === noRow) === (wanted === 'missing');
   return new Set(changes.filter(isWanted).map(({ position }) => position));
 }

@@ -84,7 +84,7 @@ export class Participant {
       this.#send({ kind: 'moved', layout: state.family.layout }, message);
     else if (rejection !== undefined) this.#send({ ...rejection, kind: 'rejected' }, message);
     else {
-      const { changes, missing } = withoutMovedClaims(this.#context, part.changes);
+      const { changes, missing } = withoutMovedClaims(this.#context, space, part.changes);
       const { reads } = part;
       const request = {
         message,

@@ -68,7 +68,7 @@ export class LaterStages {
     const { state } = this.#context;
     const { rows } = state.tuples;
     const row = state.tuples.rowOf(job.tuple);
-    if (!claimExists(state, job) || (stubs.length < 2 && resultBytes <= rows.size(row))) return;
+    if (!claimExists(state, id, job) || (stubs.length < 2 && resultBytes <= rows.size(row))) return;
     const pipelines = this.#spaces.get(id) ?? { stages: new Map(), counter: state.tupleCounter };
     this.#spaces.set(id, pipelines);
     const { stages } = pipelines;

@@ -81,7 +81,7 @@ export class Reads implements RowObserver {
     const { tuple } = message.query;
     if (tuple !== undefined) {
       const { intents, tuples } = this.#context.state;
-      const intent = intents.changerOf(tuples.rowOf(tuple));
+      const intent = intents.changerOf(tuples.rowIn(message.query.space, tuple));
       this.#afterIntents(from, message, intent ? [intent] : [], () =>
         this.#readOne(from, message, tuple),
       );
@@ -102,10 +102,9 @@ export class Reads implements RowObserver {
   #readOne(from: RouterId, { call, query, states }: Read, id: TupleId): void {
     const { state } = this.#context;
     const { rows } = state.tuples;
-    const row = state.tuples.rowOf(id);
+    const row = state.tuples.rowIn(query.space, id);
     const isFound =
       row !== noRow &&
-      rows.space(row) === query.space &&
       states.includes(rows.state(row)) &&
       !rows.isExpired(row, state.timestampMs) &&
       (query.failed !== true || rows.failures(row) > 0) &&

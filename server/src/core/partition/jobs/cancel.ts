@@ -14,13 +14,10 @@ import { jobsWork } from './job-work.ts';
  * Or stops its job. Returns whether it has done so.
  */
 export function cancelOrStop(state: JobParts, command: CancelCommand): boolean {
-  const row = state.tuples.rowOf(command.tuple);
+  const row = state.tuples.rowIn(command.space, command.tuple);
   const { rows } = state.tuples;
   // A claimed job outlasts its lease, and could still write its results.
-  const exists =
-    row !== noRow &&
-    rows.space(row) === command.space &&
-    (rows.isClaimed(row) || rows.leaseEndMs(row) > state.timestampMs);
+  const exists = row !== noRow && (rows.isClaimed(row) || rows.leaseEndMs(row) > state.timestampMs);
   if (command.stop !== undefined) {
     if (exists) stopJob(state, row, command.stop);
     return exists;

@@ -102,9 +102,10 @@ export function handleTimeout(state: JobParts, row: Row): void {
 /** Whether a claim has not ended yet. */
 export function claimExists(
   { tuples }: Pick<JobParts, 'tuples'>,
+  space: SpaceId,
   { tuple, revision }: ClaimKey,
 ): boolean {
-  const row = tuples.rowOf(tuple);
+  const row = tuples.rowIn(space, tuple);
   return row !== noRow && tuples.rows.isClaimed(row) && tuples.rows.revision(row) === revision;
 }
 

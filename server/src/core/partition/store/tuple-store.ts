@@ -165,6 +165,12 @@ export class TupleStore {
     return this.#index.find(id);
   }
 
+  /** Like `rowOf`, for an id from a client. A tuple of another space does not exist for it (semantics 10.6). */
+  rowIn(space: SpaceId, id: TupleId): Row {
+    const row = this.rowOf(id);
+    return row !== noRow && this.rows.space(row) === space ? row : noRow;
+  }
+
   idOf(row: Row): TupleId {
     return this.rows.id(row);
   }

@@ -212,9 +212,8 @@ export class Plan {
 
   #claim({ claim, step }: ClaimAction, position: number): Obstacle | undefined {
     const state = this.#state;
+    if (!claimExists(state, this.#space, claim)) return veto(rejected('claim-ended'));
     const row = state.tuples.rowOf(claim.tuple);
-    if (!claimExists(state, claim) || state.tuples.rows.space(row) !== this.#space)
-      return veto(rejected('claim-ended'));
     const draft = this.#draftWithRow(row, position);
     if (!('row' in draft)) return draft;
     if (interruption(state, row, state.timestampMs) !== undefined)
