@@ -77,7 +77,8 @@ export function permittedRequestOf(
   )
     return request;
   // T10, T11: a user who can only read must not abort writers, or keep them waiting.
-  return { ...request, transaction: { ...request.transaction, age: undefined, conflicts: 0 } };
+  const limited = { age: undefined, conflicts: 0, readOnlyUser: caller.permissions.user };
+  return { ...request, transaction: { ...request.transaction, ...limited } };
 }
 
 /** Health checks need no credentials, because load balancers and Kubernetes send none. */

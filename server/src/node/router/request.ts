@@ -110,6 +110,8 @@ export interface RequestedTransaction {
   readonly lastAttemptMs?: number | undefined;
   /** See Reading. */
   readonly handsOver?: true;
+  /** See Validate. */
+  readonly readOnlyUser?: string;
 }
 
 export interface CommitRequest {

@@ -628,7 +628,7 @@ export class TransactionReads {
   #answer(call: PendingRead, found: ReadSet, answer: Found | Counted): void {
     const { openReads } = this.#context;
     const { space, from, message } = call;
-    const { age, conflicts, takes, changes } = call.transaction;
+    const { age, conflicts, takes, changes, readOnlyUser } = call.transaction;
     const guards = changes.flatMap(({ action }) =>
       action.kind === 'increment' ? action.template : [],
     );
@@ -636,6 +636,7 @@ export class TransactionReads {
     const holds = (conflicts > 0 || takes) && guards.length <= heldGuardsMax;
     if (!this.#end(call)) return;
     const read = openReads.open(space, age, set, holds ? holdMsOf(call.transaction) : 0);
+    if (readOnlyUser !== undefined) this.#context.readOnlyUsers.set(read, readOnlyUser);
     // The takes that have waited for the reservation must also wait for its hold.
     if (call.reservation !== undefined) read.serial = call.reservation.serial;
     this.#context.answer(from, message.call, { ...answer, read: openReads.idOf(read) });

@@ -24,10 +24,24 @@ export class Validations {
     this.#context = context;
   }
 
-  receive(from: RouterId, message: Validate): void {
+  receive(from: RouterId, received: Validate): void {
+    const message = this.#withOwnReads(received);
     if (message.waits) this.#wait(from, message);
     else if (message.keepsHolds) this.#keepHolds(from, message);
     else this.#validate(from, message);
+  }
+
+  /** A validation ends its reads, so a user that guessed checks could abort every transaction of the space. */
+  #withOwnReads(message: Validate): Validate {
+    const { space, readOnlyUser } = message;
+    if (readOnlyUser === undefined) return message;
+    const { openReads, readOnlyUsers } = this.#context;
+    const reads = message.reads.map((id) => {
+      const read = openReads.get(space, id);
+      // No read has the counter 0.
+      return read && readOnlyUsers.get(read) !== readOnlyUser ? { ...id, counter: 0 } : id;
+    });
+    return { ...message, reads };
   }
 
   /** An intent that would change a read may already have committed, so the call waits for it. */

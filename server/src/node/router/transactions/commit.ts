@@ -42,6 +42,7 @@ export function commitCall(committing: Committing, request: CommitRequest): Call
       waits,
       isProcedure,
       keepsHolds,
+      readOnlyUser: transaction.readOnlyUser,
     };
     return (
       space.rejectionOfReads(reads, 'transaction.checks') ?? new ValidateCall(ports, number, asked)

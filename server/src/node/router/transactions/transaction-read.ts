@@ -62,6 +62,7 @@ export class TransactionRead {
         lastAttemptMs,
         handsOver,
         isOnlyPartition: scope.isOnlyPartition,
+        readOnlyUser: transaction.readOnlyUser,
       },
       scope,
     );
