@@ -316,6 +316,7 @@ export async function startNode(options: NodeOptions): Promise<RunningNode> {
   const monitor = await Monitor.open({
     clock,
     listen: options.listenHttp ?? options.onPages,
+    showsTags: options.access === undefined,
     folder: options.dataDir,
     memory,
     alarms: new Alarms((kind, alarm) => log.alarm(kind, alarm)),

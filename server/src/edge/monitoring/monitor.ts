@@ -65,6 +65,8 @@ interface MonitorOptions {
    * port. Undefined if it is off.
    */
   readonly listen: string | ((pages: Pages) => void) | undefined;
+  /** Whether the pages can show tags. They need no credentials, and a tag is a field of tuples. */
+  readonly showsTags: boolean;
   /** Data folder. Undefined if the data is in memory. */
   readonly folder: string | undefined;
   readonly memory: MemoryLimit;
@@ -397,7 +399,8 @@ export class Monitor {
       case '/metrics': {
         const ofProcess = await register.getMetricsAsJSON();
         // Diagnostics leave these out, because a tag is a field of tuples.
-        const tags = this.#node ? partitionTags(spaceSources(this.#node)) : [];
+        const tags =
+          this.#node && this.#options.showsTags ? partitionTags(spaceSources(this.#node)) : [];
         const ofTags = partitionTagMetrics(tags).map(collect);
         return { status: 200, metrics: [...ofProcess, ...this.#collect(), ...ofTags] };
       }
