@@ -14,19 +14,33 @@ Without the right, a call fails with PERMISSION_DENIED and changes nothing. This
 `;
 
 const notes = `
-- \`Commit\` needs \`write\` for \`write\`, both \`write\` and \`take\` for \`put\` and \`increment\`, and \`take\` for all other changes.
+- \`Commit\` needs \`write\` for \`write\`, both \`write\` and \`take\` for \`put\` and \`increment\`, and \`take\` for all other changes. Its checks need \`read\` or \`take\`.
 - \`Read\` with \`for_take\` needs \`take\` instead of \`read\`.
 - \`Define\` also needs \`write\` and \`take\` if it changes a definition.
 - \`Notify\` also needs \`read\` if it begins with all tuples. If it only lists tuples, it needs \`read\` alone.
-- The events of a named reader are tuples of its space, so users with \`read\` or \`take\` can get them.
-- Users with \`observe\` in any space see the nodes of the cluster. \`DescribeCluster\` tells how many tuples there are,
-  and which calls wait, only for the spaces in which they have this right. The templates of these calls also need \`read\`.
 - An administrator can do everything, also with tuples.
 - Health checks need no credentials.
 
 Workers of the SDK need \`take\`, and \`write\` for their results. Without \`read\`, they do not warn of [stranded jobs](../guides/change-a-job.md#find-and-repair-stranded-jobs).
 
 \`cancel\`, \`stop\` and \`redrive\` of the SDK need \`take\`.
+
+## What each right shows
+
+Rights apply to whole spaces. To keep tuples from a user, put them in another space.
+
+| right | shows in its space |
+| --- | --- |
+| \`read\` | all tuples with their steps, failures and traces, the history, schedules, and the events of named readers |
+| \`take\` | the same, except the history: a user can take any tuple, or release it first. So errors and the sum of an \`increment\` show contents to it, too |
+| \`write\` | no contents. Errors show how full the space is. For a unique key that the user writes, they show whether it has a tuple, and that tuple's id, state and size |
+| \`notify\` | the tuple and the reason of each event that is still kept, and the names and templates of named readers |
+| \`observe\` | the numbers of tuples, the load, and which clients wait. With \`read\`, also tags, templates, contended keys, and the workers in the history |
+| any right | the settings and the definitions, with their tags, field names and weights, and the name of the space that it is \`like\` |
+
+Spaces share nodes and partitions. So ids, cursors, delays and errors about limits show how busy these are, and any user gets the addresses of the nodes. \`observe\` in any space also shows their alarms and totals. The names of sessions need \`observe\` in \`*\`.
+
+Ids, claims and checks are not secret. A user with \`take\` can end the claims of other users in its space, and one with \`take\` or \`write\` can make their transactions conflict. Other rights change nothing. Sessions and request ids belong to their user.
 `;
 
 function labelOf(rule: Rule): string {

@@ -92,7 +92,7 @@ export interface DescribeClusterOptions extends CallOptions {
   readonly withSpaces?: boolean;
   /** Adds the calls that wait for a tuple. Default: false. */
   readonly withWaiting?: boolean;
-  /** Adds the names of the clients that have opened these sessions, up to 1,000. */
+  /** Adds the names of the clients that have opened these sessions, up to 1,000, if you can observe all spaces. */
   readonly sessions?: readonly number[];
 }
 const describeClusterChecks: Checks<DescribeClusterOptions> = {

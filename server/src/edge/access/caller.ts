@@ -7,7 +7,12 @@ import type { SpaceId } from '../../base/ids.ts';
 import { requestUserBytes } from '../../base/limits.ts';
 import type { Failure } from '../../node/router/failure.ts';
 import { SessionOwner } from '../../node/router/kinds/session-owner.ts';
-import type { Request, RequestedChange, SpaceRef } from '../../node/router/request.ts';
+import type {
+  Request,
+  RequestedChange,
+  RequestedTransaction,
+  SpaceRef,
+} from '../../node/router/request.ts';
 import type { Account } from '../../node/router/user-account.ts';
 import { hashOf } from './admin-tokens.ts';
 import { type MethodName, rules } from './method-rights.ts';
@@ -22,6 +27,7 @@ type Bits = number;
 const bitsOf = (names: readonly Right[]): Bits =>
   names.reduce((bits, name) => bits | (1 << rights[name]), 0);
 
+const reads = bitsOf(['read']);
 const writes = bitsOf(['write']);
 const takes = bitsOf(['take']);
 
@@ -98,10 +104,10 @@ export class Caller {
     if (this.permissions.isAdmin) return undefined;
     if (!('space' in request)) return this.rejectionOf(method);
     const needed = request.kind === 'read' && request.takes ? takes : needs.get(method);
-    const { changes = [] } = ('transaction' in request && request.transaction) || {};
-    const forChanges = changes.reduce((bits, { kind }) => bits | needsOfChange[kind], 0);
-    if (needed === undefined && forChanges === 0) return this.rejectionOf(method, request.space);
-    return this.#rejection((needed ?? 0) | forChanges, request.space);
+    const transaction = 'transaction' in request ? request.transaction : undefined;
+    const more = transaction === undefined ? 0 : this.#needsOf(transaction, request.space);
+    if (needed === undefined && more === 0) return this.rejectionOf(method, request.space);
+    return this.#rejection((needed ?? 0) | more, request.space);
   }
 
   /** Whether the client can change definitions in a space. Other users of the space can only repeat them. */
@@ -112,6 +118,12 @@ export class Caller {
   /** Whether the client can change tuples in a space. */
   canChangeTuples(space: SpaceRef): boolean {
     return this.permissions.isAdmin || (this.#bitsIn(space) & (writes | takes)) !== 0;
+  }
+
+  /** A check can be guessed, and its conflict names a record. So it needs one of the rights that can make it. */
+  #needsOf({ changes, reads: checked }: RequestedTransaction, space: SpaceRef): Bits {
+    const forChecks = checked.length > 0 && (this.#bitsIn(space) & takes) === 0 ? reads : 0;
+    return changes.reduce((bits, { kind }) => bits | needsOfChange[kind], forChecks);
   }
 
   #rejection(needed: Bits, space: SpaceRef): Failure | undefined {

@@ -43,8 +43,10 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   // Quotas do not apply to imports.
   importTuples: 'admin',
   // New tuples need `write`, removals and claims need `take`, and `put` and `increment` need both.
+  // Checks need `read` or `take`.
   commit: 'any',
-  renew: ['write'],
+  // A short lease removes a tuple, and ids can be guessed.
+  renew: ['take', 'write'],
   take: ['take'],
   cancel: ['take'],
   changeJobs: ['take'],

@@ -179,18 +179,22 @@ function visibleTo(
   caller: Caller,
   { spaces = [], waiting = [], ...cluster }: contract.DescribeClusterResponseInit,
 ): contract.DescribeClusterResponseInit {
+  const withVisibleTags = (group: contract.ClusterGroupInit): contract.ClusterGroupInit => ({
+    ...group,
+    tags: group.tags?.filter(
+      ({ space = '' }) => caller.has('observe', space) && caller.has('read', space),
+    ),
+  });
   return {
     ...cluster,
     nodes: cluster.nodes?.map((node) => ({
       ...node,
       alarms: node.alarms?.map((each) => alarmFor(caller, each)),
     })),
-    groups: cluster.groups?.map((group) => ({
-      ...group,
-      tags: group.tags?.filter(
-        ({ space = '' }) => caller.has('observe', space) && caller.has('read', space),
-      ),
-    })),
+    groups: cluster.groups?.map(withVisibleTags),
+    closedGroups: cluster.closedGroups?.map(withVisibleTags),
+    // A session belongs to no space, and only a grant for all spaces covers this name.
+    sessions: caller.has('observe', '*') ? cluster.sessions : [],
     spaces: spaces
       .filter(({ name = '' }) => caller.has('observe', name))
       // A tag is a field of tuples.

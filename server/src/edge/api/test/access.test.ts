@@ -30,6 +30,7 @@ import {
 import { startSecured as start } from '../../../../test/gateway/secured.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 import { idIn, type PartitionId } from '../../../base/ids.ts';
+import { notMerged } from '../../../core/partition-leader/grid/define-calls.ts';
 import type { MethodName } from '../../access/method-rights.ts';
 
 const space = 'default';
@@ -77,7 +78,7 @@ const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
     ['take'],
     { kind: 'changeJobs', value: { space, template: job, change: { kind: 'cancel', value: {} } } },
   ],
-  [['write'], { kind: 'renew', value: { space, tupleId: claim.tupleId } }],
+  [['take', 'write'], { kind: 'renew', value: { space, tupleId: claim.tupleId } }],
   ['any', commit()],
   [['write'], commit(result)],
   [['take', 'write'], commit(adding(template('job', 1)))],
@@ -302,6 +303,37 @@ test('an observer sees the load of its spaces, but no tuples', async (t) => {
   const reader = await seenWith(['observe', 'read']);
   t.is(reader.spaces.flatMap(({ tags }) => tags).length, 2);
   t.true(reader.waiting.every(({ template }) => Buffer.from(template).includes('secret')));
+});
+
+test('a user with few rights can neither merge partitions nor see the tags of merged ones [10.6]', async (t) => {
+  const { address, admin, user } = await start(t);
+  const records = admin.space(space);
+  await records.define('secret', { key: 1 });
+  await admin.admin.splitPartition({ space, tag: 'secret' });
+  await records.writeMany(Array.from({ length: 200 }, (_, key) => ['secret', key]));
+  const bare = new BareClient(address, await user('eve', ['observe']));
+  t.teardown(() => bare.close());
+  const closedGroups = async () =>
+    (await bare.call(contract.AdminService.methods.describeCluster, { withSpaces: true }))
+      .closedGroups;
+  // The error repeats the tags, and the router merges if it finds this text in an error.
+  const tags = ['secret', notMerged, 'a', 'b', 'c'].map((each) => encodeValue(each));
+  const failure = await bare.failure(methods.define, { space, definition: { tags } });
+  t.true(failure.message.includes(notMerged));
+  t.deepEqual(await closedGroups(), []);
+  await records.define('secret', { key: 1, split: false, version: 2 });
+  t.like(await closedGroups(), [{ tags: [] }]);
+});
+
+test('a user that can only read commits its own transactions [10.8]', async (t) => {
+  const { admin, user, client } = await start(t);
+  await admin.space(space).writeMany([
+    ['a', 1],
+    ['b', 1],
+    ['c', 1],
+  ]);
+  const reader = (await client(await user('reader', ['read']))).space(space);
+  t.is(await reader.transact((tx) => tx.count([m.string, 1])), 3);
 });
 
 test('errors do not tell a user which other spaces exist', async (t) => {

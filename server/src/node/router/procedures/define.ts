@@ -16,7 +16,8 @@ export function* define({ record }: RoutedSpace, request: DefineRequest, spreads
   const space = { name: record.name };
   const step = { ...request, space, isStep: true };
   let answer = yield* perform(step);
-  for (let merges = 0; needsMerge(answer) && merges < mergesMax; merges += 1) {
+  // An error can repeat the caller's tags, so any caller can make it look like one that needs a merge.
+  for (let merges = 0; request.canChange && needsMerge(answer) && merges < mergesMax; merges += 1) {
     for (const tag of definition.tags)
       if (isFailure(yield* perform({ kind: 'arrange', space, tag, layout: 'whole' })))
         return answer;
