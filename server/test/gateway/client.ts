@@ -20,6 +20,7 @@ import {
   STATUS_TRAILER,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
+import { Transcript } from './transcript.ts';
 
 /** The details of a failed call, from `grpc-status-details-bin`. */
 export interface CallFailure extends ReceivedFailure {
@@ -173,6 +174,20 @@ export class BareClient {
     );
     this.#streams.push(stream);
     return new NotifyClient(stream);
+  }
+
+  /** Makes a call of any kind, and records all that the server sends. A stream of requests stays open. */
+  record(method: { path: string; requestStream: boolean }, request: Uint8Array): Transcript {
+    const stream = this.#client.makeBidiStreamRequest(
+      method.path,
+      (bytes: Uint8Array) => Buffer.from(bytes),
+      (bytes: Buffer) => bytes,
+      this.#metadata,
+    );
+    this.#streams.push(stream);
+    stream.write(request);
+    if (!method.requestStream) stream.end();
+    return new Transcript(stream);
   }
 
   /** Makes a call of any kind. Resolves with its first message, or rejects with its error. */
