@@ -3,8 +3,8 @@
 import { t as m, metaOf, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { methods } from '../gateway/client.ts';
-import { any, template } from '../router/bench.ts';
-import { advanceUntil, type House, startHouse } from './house.ts';
+import { any, template, tuple } from '../router/bench.ts';
+import { advanceUntil, commitOf, type House, jobs, startHouse } from './house.ts';
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
 const keysOf = (tuples: readonly (readonly unknown[])[]): number[] =>
@@ -559,4 +559,24 @@ both('a wait from before a split removes the match that wakes it [5.32]', async 
   await fill(space, 12);
   await advanceUntil(node, space.readMany(['done', m.int], { min: 12 }));
   t.is(await advanceUntil(node, space.count(items)), 0);
+});
+
+both('a request id with other contents is a new request [4.16]', async (t, bed) => {
+  const { bare, space, spread } = bed;
+  await spread();
+  const operation = { kind: { kind: 'requestId', value: Buffer.from('order-7') } } as const;
+  const write = (key: number) =>
+    bare.call(methods.write, { space: jobs, items: [{ tuple: tuple('item', key, 0) }], operation });
+  const put = (key: number) => {
+    const request = commitOf({ kind: 'put', value: { tuple: tuple('item', key, 1) } });
+    return bare.call(methods.commit, { ...request, operation });
+  };
+  const all = async () => [
+    await Promise.all(numbers(10).map(write)),
+    await Promise.all(numbers(10).map(put)),
+  ];
+  const first = await all();
+  t.is(await space.sum(items, 2), 10);
+  await bed.mergeAll();
+  t.deepEqual(await all(), first);
 });

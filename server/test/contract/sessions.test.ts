@@ -315,12 +315,34 @@ test('a request id also remembers that its commit has changed nothing [4.16]', a
   t.is((await bare.failure(methods.commit, first)).reason, 'KEY_EXISTS');
   const { result } = await bare.call(methods.commit, { ...request, operation: by('once more') });
   t.is(result?.kind, 'written');
-  const write = {
+});
+
+test('a sequence number that is used for another request is rejected [4.11]', async (t) => {
+  const house = await startHouse(t, { partitions: 1 });
+  const { bare, space } = house;
+  const session = await BareSession.open(bare);
+  const write = (key: number) => ({
     space: jobs,
-    items: [{ tuple: tuple('job', 1, 'other') }],
-    operation: by('once more'),
-  };
-  t.is((await bare.failure(methods.write, write)).reason, 'OPERATION_MISMATCH');
+    items: [{ tuple: tuple('job', key) }],
+    operation: session.operation(1),
+  });
+  const first = await bare.call(methods.write, write(1));
+  t.is((await bare.failure(methods.write, write(2))).reason, 'OPERATION_MISMATCH');
+  t.deepEqual(await bare.call(methods.write, write(1)), first);
+  t.deepEqual(await space.readMany(['job', m.int]), [['job', 1]]);
+  await take(house, session.operation(2));
+  const other = { space: jobs, template: template('job', 2), operation: session.operation(2) };
+  t.is((await bare.failure(methods.take, other)).reason, 'OPERATION_MISMATCH');
+});
+
+test('a request id does not create a space with the settings of an earlier request', async (t) => {
+  const { bare } = await startHouse(t);
+  const { createSpace } = contract.AdminService.methods;
+  const request = { name: 'others', requestId: Uint8Array.of(1) };
+  const first = await bare.call(createSpace, request);
+  t.deepEqual(await bare.call(createSpace, request), first);
+  const other = { ...request, settings: { tupleBytesMax: 1_000 } };
+  t.is((await bare.failure(createSpace, other)).reason, 'SPACE_EXISTS');
 });
 
 test('a request id counts only in its own space [4.16]', async (t) => {

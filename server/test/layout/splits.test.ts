@@ -350,6 +350,9 @@ test('a repeated request for a split makes only one [6.17]', async (t) => {
   const answers = [...(await Promise.all([split(), split()])), await split()];
   t.deepEqual(answers, Array(3).fill({ parent: 1, child: 2 }));
   t.is((await partitions()).length, 2);
+  // With other contents, the id names a new request.
+  const other = { ...request, tag: encodeValue('plain') };
+  t.is((await bare.failure(AdminService.methods.splitPartition, other)).reason, 'CANNOT_SPLIT');
 });
 
 test('a tag that cannot split is named with the cure [6.18]', async (t) => {

@@ -481,7 +481,8 @@ function finish(
   result: ChangeResult,
 ): OperationOutcome & { readonly kind: 'result' } {
   if (operation?.kind === 'session') {
-    const record = { handed: noRows, change: result, bytes: resultBytes(result), space };
+    const { digest } = operation;
+    const record = { handed: noRows, change: result, bytes: resultBytes(result), digest, space };
     state.sessions.add(operation, record);
   } else if (operation !== undefined) state.requests.add(operation, state, result);
   return { kind: 'result', result };
@@ -502,7 +503,7 @@ function handOver(
     bytes += handedBytes(tuples.rows.size(row));
     handed.push(handedTuple(state, row));
   }
-  state.sessions.add(operation, { handed: rows, change: undefined, bytes });
+  state.sessions.add(operation, { handed: rows, change: undefined, bytes, digest: operation.digest });
   return { kind: 'handed', tuples: handed };
 }
 

@@ -11,6 +11,7 @@ import {
 import type * as contract from '@tuplet/proto/contract';
 import type { LogIndex, Sequence, SessionId, TupleId } from '../../base/ids.ts';
 import { requestIdBytesMax, resultsMax } from '../../base/limits.ts';
+import { digestOf, storedRequestId } from '../../node/router/digest.ts';
 import type { Identity, RequestedTuple, SpaceRef } from '../../node/router/request.ts';
 import { toByteString } from '../../schema/fields.ts';
 import type { ClaimKey, Step, StepWait } from '../../schema/gen/log.ts';
@@ -38,11 +39,12 @@ export function spaceOf(
   return { id, mapEpoch };
 }
 
-export function operationOf(id: contract.OperationId | null): Identity | undefined {
+/** `call`: the kind and the contents of the request that has this id. */
+export function operationOf(id: contract.OperationId | null, call: object): Identity | undefined {
   const kind = id?.kind;
   if (kind === null || kind === undefined) return undefined;
   if (kind.kind === 'requestId')
-    return { kind: 'request', requestId: requestIdOf(kind.value, 'operation.request_id') };
+    return { kind: 'request', requestId: requestIdOf(kind.value, call, 'operation.request_id') };
   const sequence: Sequence = positive(kind.value.sequence, 'operation.session.sequence');
   const lowWatermark: Sequence = positive(
     kind.value.lowWatermark,
@@ -53,13 +55,13 @@ export function operationOf(id: contract.OperationId | null): Identity | undefin
     reject('REQUEST_INVALID', 'operation.session.low_watermark', message);
   }
   const session: SessionId = positive(kind.value.sessionId, 'operation.session.session_id');
-  return { kind: 'session', session, sequence, lowWatermark };
+  return { kind: 'session', session, sequence, lowWatermark, digest: digestOf(call) };
 }
 
-/** Converts a request id to hex digits. Throws RejectedError. */
-export function requestIdOf(bytes: Uint8Array, field: string): string {
+/** See `storedRequestId`. Throws RejectedError. */
+export function requestIdOf(bytes: Uint8Array, request: object, field: string): string {
   checkLength(field, bytes.length, [1, requestIdBytesMax], 'bytes');
-  return Buffer.from(bytes).toString('hex');
+  return storedRequestId(bytes, request);
 }
 
 export function tupleOf(

@@ -108,8 +108,9 @@ export function requestOf(call: RouterCall, byId?: SpaceById): Request {
 
 type SpaceCall = Extract<RouterCall, { readonly value: { readonly space: string } }>;
 
-function requestIn(space: SpaceRef, { kind, value }: SpaceCall): Request {
-  const operation = 'operation' in value ? operationOf(value.operation) : undefined;
+function requestIn(space: SpaceRef, call: SpaceCall): Request {
+  const { kind, value } = call;
+  const operation = 'operation' in value ? operationOf(value.operation, call) : undefined;
   switch (kind) {
     case 'write':
       return { kind, space, operation, tuples: itemsOf(value) };

@@ -144,16 +144,18 @@ export function stopped(why: Rejection, partition?: PartitionId): Failure {
           'the partition has split since this take got its tuples; return it, and take again',
         ...(partition && { partition }),
       };
+    case 'reused':
+      return identityReused;
     case 'ended':
     case 'unknown-session':
       return { reason: 'SESSION_EXPIRED', message: 'the session has ended or never existed' };
   }
 }
 
-/** The client has used the same sequence number or request id for two different operations. */
+/** The client has used the same sequence number for two different operations. */
 export const identityReused: Failure = {
   reason: 'OPERATION_MISMATCH',
-  message: 'this sequence number or request id was already used for a different operation',
+  message: 'this sequence number was already used for a different request; use a new one',
 };
 
 export const aborted: Failure = { reason: 'CANCELLED', message: 'the client has ended the call' };

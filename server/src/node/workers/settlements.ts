@@ -5,6 +5,7 @@ import { originOf } from '../../base/ids.ts';
 import { batchShrinking } from '../../core/partition/jobs/job-life.ts';
 import type { BlockedResults } from '../../schema/gen/coordination.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
+import { storedRequestId } from '../router/digest.ts';
 import { claimLost, type Failure, isFailure } from '../router/failure.ts';
 import {
   type Answer,
@@ -332,14 +333,17 @@ function requestFor(space: SpaceRef, reports: readonly Report[]): Request {
     };
   if (onlyWrites(first))
     return commitOf(space, transactionOf(completions.flatMap(({ changes }) => changes)));
-  return { ...commitOf(space, first), operation: operationOf(report) };
+  return { ...commitOf(space, first), operation: operationOf(report, first) };
 }
 
 /** X5: a handler acts on the outcome of its transaction. So each copy of its report must get the same one (T6). */
-function operationOf({ id, item }: Report): Identity | undefined {
+function operationOf(
+  { id, item }: Report,
+  { changes, reads }: RequestedTransaction,
+): Identity | undefined {
   if (id === 0) return undefined;
-  const parts = [item.tuple, item.revision, id].map((each) => each.toString(16).padStart(14, '0'));
-  return { kind: 'request', requestId: parts.join('') };
+  const name = Buffer.from(`${item.tuple} ${item.revision} ${id}`);
+  return { kind: 'request', requestId: storedRequestId(name, { changes, reads }) };
 }
 
 function bytesOf(item: ReportedItem): number {

@@ -153,6 +153,10 @@ export class Takes {
       return;
     }
     const before = this.#all.get(operation);
+    if (before !== undefined && before.operation.digest !== operation.digest) {
+      this.#context.answer(from, call, { kind: 'stop', why: 'reused' });
+      return;
+    }
     if (before?.state === 'logged' || before?.state === 'confirming') {
       // The take was resent after a broken connection. Answer the new call with the pending outcome.
       before.router = from;

@@ -20,9 +20,9 @@ export function saveKnown(
   const closed: Sequence[] = [];
   const saved: OperationRecord[] = [];
   for (const sequence of operations.keys() as Sequence[]) {
-    const { handed, change } = operations.get(sequence) ?? closedOperation;
+    const { handed, change, digest } = operations.get(sequence) ?? closedOperation;
     if (handed.length === 0 && change === undefined) closed.push(sequence);
-    else saved.push({ sequence, change, handed: handed.map((row) => tuples.idOf(row)) });
+    else saved.push({ sequence, change, digest, handed: handed.map((row) => tuples.idOf(row)) });
   }
   return { id, lowWatermark, dividedTake: dividedTake || undefined, closed, operations: saved };
 }

@@ -45,6 +45,8 @@ interface OperationRecord {
   readonly change: ChangeResult | undefined;
   /** Size of the result, plus `handedBytes` for each tuple that was handed over. */
   readonly bytes: number;
+  /** See SessionOperation. */
+  readonly digest?: number | undefined;
   /** The space whose budget `change` counts towards, if known. Snapshots do not contain it. */
   readonly space?: SpaceId | undefined;
 }
@@ -220,6 +222,7 @@ export class Sessions {
     if (sequence <= known.dividedTake && record !== undefined && record.change === undefined)
       return 'divided';
     if (record === closedOperation) return 'closed';
+    if (record !== undefined && record.digest !== operation.digest) return 'reused';
     return sequence - lowWatermark < this.#operationsMax ? 'ok' : 'busy';
   }
 
@@ -280,7 +283,7 @@ export class Sessions {
     this.beforeChange?.(known);
     const handed = record.handed.toSpliced(at, 1);
     known.bytes -= bytes;
-    const rest = { handed, change: undefined, bytes: record.bytes - bytes };
+    const rest = { handed, change: undefined, bytes: record.bytes - bytes, digest: record.digest };
     known.operations.set(sequence, handed.length === 0 ? closedOperation : rest);
     return true;
   }

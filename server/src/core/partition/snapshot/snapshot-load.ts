@@ -187,14 +187,14 @@ export class SnapshotLoader {
   #loadOperation(reader: Reader, state: PartitionState): void {
     const known = required(this.#known);
     const record = readOperationRecord(copied(reader));
-    const { sequence, handed: ids, change } = record;
+    const { sequence, handed: ids, change, digest } = record;
     if (change?.kind === 'handed')
       throw malformed('the result of an operation contains handed-over tuples');
     const handed = ids.map((id) => heldRow(state, id));
     let bytes = change === undefined ? 0 : resultBytes(change);
     for (const row of handed) bytes += handedBytes(state.tuples.rows.size(row));
     if (known.operations.has(sequence)) throw malformed('an operation appears twice');
-    state.sessions.add({ session: known.id, sequence }, { handed, change, bytes });
+    state.sessions.add({ session: known.id, sequence }, { handed, change, bytes, digest });
     this.#handed += handed.filter((row) => !state.tuples.rows.isClaimed(row)).length;
   }
 }

@@ -162,7 +162,7 @@ const spaceMethods: AdminMethods<
 > = {
   createSpace: async ({ name, settings, requestId }, ports, { changed }) => {
     const command = { kind: 'create-space', name, settings: settingsOf(settings) } as const;
-    const identified = { ...command, ...identityOf(requestId) };
+    const identified = { ...command, ...identityOf(requestId, { name, settings }) };
     const { space, epoch } = await changeMap(ports, identified, 'created');
     changed(`created space ${name}`);
     return { space: descriptionOf(space), mapEpoch: epoch };
@@ -179,7 +179,7 @@ const spaceMethods: AdminMethods<
     return {};
   },
   dropSpace: async ({ name, requestId }, ports, { changed }) => {
-    const command = { kind: 'drop-space', name, ...identityOf(requestId) } as const;
+    const command = { kind: 'drop-space', name, ...identityOf(requestId, { name }) } as const;
     const { epoch } = await changeMap(ports, command, 'dropped');
     changed(`dropped space ${name}`);
     return { mapEpoch: epoch };
@@ -249,8 +249,8 @@ const nodeMethods: AdminMethods<'describeNode' | 'explainTake'> = {
 };
 
 /** The map recognizes a repeated request by its id. */
-function identityOf(requestId: Uint8Array): { readonly requestId?: string } {
-  return requestId.length === 0 ? {} : { requestId: requestIdOf(requestId, 'request_id') };
+function identityOf(id: Uint8Array, request: object): { readonly requestId?: string } {
+  return id.length === 0 ? {} : { requestId: requestIdOf(id, request, 'request_id') };
 }
 
 function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {

@@ -28,10 +28,11 @@ export async function splitByHand(
   statuses: Statuses,
 ): Promise<Split & { readonly where: string }> {
   const { clock, map, peerTransport } = cluster;
+  const { partition, space: name, tag } = request;
   // The id also tells this split from others of the same partition.
   const requestId =
     request.requestId.length > 0
-      ? requestIdOf(request.requestId, 'request_id')
+      ? requestIdOf(request.requestId, { partition, name, tag }, 'request_id')
       : `${clock.wallMs()} ${clock.monotonicMs()}`;
   const isOwn = (split: Pick<Split, 'requestId'> | undefined): boolean =>
     split?.requestId === requestId;
