@@ -580,3 +580,37 @@ both('a request id with other contents is a new request [4.16]', async (t, bed) 
   await bed.mergeAll();
   t.deepEqual(await all(), first);
 });
+
+both('the tuples of one call keep their order [3.24, 14.7]', async (t, bed) => {
+  const { space } = bed;
+  await space.define('job', { key: 1 });
+  await bed.spread('job');
+  const all = ['job', m.int] as const;
+  const jobsFrom = (first: number) => numbers(100).map((at) => ['job', first + at]);
+  const inOrder = (tuples: readonly (readonly unknown[])[]) => tuples.map(([, key]) => key);
+  await space.writeMany(jobsFrom(0));
+  await space.write(['start']);
+  await (await space.claim(['start'])).complete(jobsFrom(100));
+  await space.writeMany(jobsFrom(200));
+  t.deepEqual(inOrder(await space.readMany(all)), numbers(300));
+
+  const taken = [];
+  for (const _ of numbers(10)) taken.push(await space.take(all));
+  taken.push(...(await space.takeMany(all, { limit: 10, min: 10 })));
+  t.deepEqual(inOrder(taken), numbers(20));
+
+  const started: number[] = [];
+  await new Promise<void>((resolve) => {
+    const worker = space.worker(all, ([, key]) => {
+      if (started.push(key) === 180) resolve(worker.close());
+    });
+  });
+  t.true(
+    started.every((key, at) => key - (20 + at) < 50),
+    started.join(' '),
+  );
+
+  await bed.mergeAll();
+  const rest = numbers(300).filter((key) => key >= 20 && !started.includes(key));
+  t.deepEqual(inOrder(await space.readMany(all)), rest);
+});

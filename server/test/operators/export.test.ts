@@ -57,6 +57,21 @@ test('imported tuples are exported as they were, whatever the partitions', async
   t.is((await runCommand(['export', file, '-s', from])).code, 1);
 });
 
+test('the jobs of a split tag keep their order through export and import', async (t) => {
+  const url = await startServer(t);
+  await using client = await connect(url);
+  const space = client.space('default');
+  await space.define('job', { key: 1 });
+  for (const _ of [1, 2]) await client.admin.splitPartition({ space: 'default', tag: 'job' });
+  const jobs = Array.from({ length: 700 }, (_, key) => ['job', key]);
+  await space.writeMany(jobs);
+  const file = join(temporaryFolder(t), 'jobs.ndjson');
+  await succeeds(t, 'export', file, '-s', url);
+  await space.cancel(['job', field.int]);
+  await succeeds(t, 'import', file, '-s', url);
+  t.deepEqual<unknown, unknown>(await space.readMany(['job', field.int]), jobs);
+});
+
 test('leases continue across export and import, and can end in between', async (t) => {
   const url = await startServer(t);
   const file = join(temporaryFolder(t), 'leases.ndjson');

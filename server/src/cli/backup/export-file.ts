@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import type { Client } from '@tuplet/client';
 import { compileTemplate, FieldOffsets, isProblem, Layout, matchTuple } from '@tuplet/proto';
-import type { SpaceId } from '../../base/ids.ts';
+import type { SpaceId, TupleId } from '../../base/ids.ts';
 import { routingOf } from '../../core/cluster/space-checks.ts';
 import { removesTuple } from '../../core/partition/jobs/effects.ts';
 import { fileMode } from '../../node/system/make-folders.ts';
@@ -98,23 +98,7 @@ async function writeTuples(
   let waitingJobs = new Set<number>();
   /** The tuples that intents would add. */
   const prepared = new Set<number>();
-  let hasIntents = false;
   const { size: start } = await out.stat();
-  let tuples = 0;
-  const writeLines = async (effects = new Map<number | undefined, Effect>()): Promise<void> => {
-    const edit = (id: number, line: string): string => {
-      const [job, effect] = [jobs.get(id), effects.get(id)];
-      const isLeftOut = effect ? removesTuple(effect) || !staysWanted(effect) : prepared.has(id);
-      if (isLeftOut) tuples -= 1;
-      if (isLeftOut) return '';
-      return `${effect ? withEffect(line, job, effect) : withJob(line, job)}\n`;
-    };
-    const edited = { has: (id: number) => jobs.has(id) || effects.has(id) || prepared.has(id) };
-    for (const chunk of lines.inOrder(edited, edit)) await out.writeFile(chunk);
-    tuples += lines.count;
-    lines.truncate(0);
-    jobs.clear();
-  };
   const { groups } = await readCluster(client, {
     signal,
     progress,
@@ -123,7 +107,7 @@ async function writeTuples(
       await out.truncate(start);
       jobs.clear();
       prepared.clear();
-      [tuples, waiting, waitingJobs, hasIntents] = [0, 0, new Set(), false];
+      [waiting, waitingJobs] = [0, new Set()];
     },
     // A partition can begin again after an error.
     begin: async () => {
@@ -143,9 +127,7 @@ async function writeTuples(
     add: () => lines.flush(),
     end: async (read, partitions) => {
       await out.writeFile(definitionLines(map, spaces, definitions, read));
-      // Any partition can have the outcome of an intent. Later lines wait too, because they must not overtake it.
-      hasIntents ||= read.intents.length > 0;
-      if (!hasIntents) await writeLines();
+      // The lines wait for those of all partitions, which can have older tuples, or the outcome of an intent.
       waiting = lines.count;
       waitingJobs = new Set(jobs.keys());
       if (read.group > 0) onGroup(read, partitions);
@@ -165,9 +147,17 @@ async function writeTuples(
       name !== undefined && isWanted(tuple.bytes) ? `${newLine(name, tuple)}\n` : [],
     );
   });
-  await writeLines(
-    new Map(intents.flatMap(({ effects }) => effects.map((effect) => [effect.tuple, effect]))),
-  );
+  const effects = new Map(intents.flatMap((each) => each.effects.map((its) => [its.tuple, its])));
+  let tuples = lines.count;
+  const edit = (id: number, line: string): string => {
+    const [job, effect] = [jobs.get(id), effects.get(id as TupleId)];
+    const isLeftOut = effect ? removesTuple(effect) || !staysWanted(effect) : prepared.has(id);
+    if (isLeftOut) tuples -= 1;
+    if (isLeftOut) return '';
+    return `${effect ? withEffect(line, job, effect) : withJob(line, job)}\n`;
+  };
+  const edited = { has: (id: TupleId) => jobs.has(id) || effects.has(id) || prepared.has(id) };
+  for (const chunk of lines.inOrder(edited, edit)) await out.writeFile(chunk);
   await out.writeFile(last.join(''));
   return tuples + last.length;
 }

@@ -3,6 +3,7 @@
  * of each, but shows which ones have a backlog. If age decides the order, the next takes ask one of these at a time.
  */
 import type { PartitionId } from '../../base/ids.ts';
+import { type Age, compareAges } from '../../core/partition/tuples/write.ts';
 
 /** With n partitions, each is asked at least once in `roundsMax` × n takes. */
 const roundsMax = 4;
@@ -13,8 +14,8 @@ const refreshMs = 1_000;
 interface Visit {
   /** The number of that take. */
   turn: number;
-  /** When its newest job was written. The next one is usually not older. */
-  writtenAtMs: number;
+  /** That of its newest job. The next one is usually not older. */
+  age: Age;
   /** Whether it has got fewer jobs than it wanted. */
   isEmptied: boolean;
 }
@@ -42,7 +43,7 @@ export class Backlogs {
     if (neglected === undefined) return undefined;
     const isOverdue = this.#turn - this.#visit(neglected).turn > roundsMax * count;
     const promising = [...this.#backlogs].filter((partition) => !this.#asked.has(partition));
-    const oldest = isOverdue ? undefined : this.#least('writtenAtMs', promising);
+    const oldest = isOverdue ? undefined : this.#least('age', promising);
     const chosen = oldest ?? neglected;
     const visit = this.#visit(chosen);
     visit.turn = this.#turn;
@@ -57,8 +58,8 @@ export class Backlogs {
     this.#refreshedMs = nowMs;
   }
 
-  served(partition: PartitionId, writtenAtMs: number, isEmptied: boolean): void {
-    this.#visits.set(partition, { turn: this.#turn, writtenAtMs, isEmptied });
+  served(partition: PartitionId, age: Age, isEmptied: boolean): void {
+    this.#visits.set(partition, { turn: this.#turn, age, isEmptied });
     this.#asked.delete(partition);
   }
 
@@ -75,14 +76,15 @@ export class Backlogs {
 
   /** Among equal ones, returns the partition that has waited longest. */
   #least(
-    field: 'turn' | 'writtenAtMs',
+    field: 'turn' | 'age',
     partitions: Iterable<PartitionId>,
   ): PartitionId | undefined {
     let least: PartitionId | undefined;
     for (const partition of partitions) {
       least ??= partition;
       const [its, best] = [this.#visit(partition), this.#visit(least)];
-      if ((its[field] - best[field] || its.turn - best.turn) < 0) least = partition;
+      const byAge = field === 'age' ? compareAges(its.age, best.age) : 0;
+      if ((byAge || its.turn - best.turn) < 0) least = partition;
     }
     return least;
   }
@@ -90,7 +92,7 @@ export class Backlogs {
   #visit(partition: PartitionId): Visit {
     const known = this.#visits.get(partition);
     if (known !== undefined) return known;
-    const visit = { turn: 0, writtenAtMs: 0, isEmptied: false };
+    const visit = { turn: 0, age: { writtenAtMs: 0, id: 0 }, isEmptied: false };
     this.#visits.set(partition, visit);
     return visit;
   }

@@ -3,7 +3,7 @@
 import { errorRow, manyMax } from '@tuplet/proto';
 import type { Cancel } from '../../base/environment.ts';
 import { originOf, type PartitionId } from '../../base/ids.ts';
-import { firstWrittenAtMs } from '../../core/partition/tuples/write.ts';
+import { ageOf } from '../../core/partition/tuples/write.ts';
 import type { BlockedResults } from '../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
@@ -232,11 +232,11 @@ export class Fetcher {
       take.operation,
       tuples.map(({ id }) => id),
     );
-    const { id, revision, writtenAtMs } = tuples.at(-1) as StoredTuple;
-    const partition = originOf({ tuple: id, revision });
+    const last = tuples.at(-1) as StoredTuple;
+    const partition = originOf({ tuple: last.id, revision: last.revision });
     const isEmptied = tuples.length < take.max;
     this.#hasOneBacklog = !isEmptied && take.isOnlyPartition;
-    this.#backlogs.served(partition, firstWrittenAtMs(id, writtenAtMs), isEmptied);
+    this.#backlogs.served(partition, ageOf(last), isEmptied);
     if (backlogs !== undefined) {
       this.#isByAge = backlogs !== 'ranked';
       this.#backlogs.refreshed(backlogs === 'ranked' ? [] : backlogs, this.#context.nowMs);

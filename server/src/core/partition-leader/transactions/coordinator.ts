@@ -29,6 +29,7 @@ import { askAgainMs } from '../context/ports.ts';
 import { ageOfNow, type Changes, type SentChange } from '../tuples/changes.ts';
 import type { LaterStages } from '../tuples/pipeline-stages.ts';
 import { withoutMovedClaims, withoutOtherHolders } from './moved-claims.ts';
+import { numberWrites } from './number-writes.ts';
 import { Participant, splitting } from './participant.ts';
 import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 
@@ -102,7 +103,7 @@ export class Coordinator {
   }
 
   begin(sent: SentChange, asked: CommitChange): void {
-    const change = withoutOtherHolders(this.#context, asked);
+    const change = numberWrites(this.#context, withoutOtherHolders(this.#context, asked));
     const { space, parts } = change;
     // The low digits keep the order of commits that were wounded in the same ms.
     const age = Math.min(change.age, (sent.age ?? change.age) + (change.age % agesPerMs));

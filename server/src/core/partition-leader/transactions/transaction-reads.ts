@@ -459,6 +459,7 @@ export class TransactionReads {
         key: keyOf(0),
         writtenAtMs:
           isQueue || row === noRow ? timestampMs : firstWrittenAtMs(tuples.idOf(row), timestampMs),
+        id: this.#idOf(seen),
       };
     });
   }

@@ -31,6 +31,7 @@ export function rankOf(
       restedAtMs: Math.max(0, Math.round(fairKey.restedAtMs)),
     },
     writtenAtMs: firstWrittenAtMs(tuple, tuples.rows.writtenAtMs(row)),
+    id: tuple,
   };
 }
 

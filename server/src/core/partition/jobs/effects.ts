@@ -1,10 +1,10 @@
 /** Makes the changes that a transaction has planned. Nothing here can fail. */
 import { present } from '../../../base/assert.ts';
-import type { SpaceId } from '../../../base/ids.ts';
+import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { AttemptId, ClaimKey, Effect, NewTuple } from '../../../schema/gen/log.ts';
 import { endOf } from '../store/deadlines.ts';
 import { noRow, type Row } from '../store/rows.ts';
-import { revealTuple, writeTuple } from '../tuples/write.ts';
+import { dateTuple, revealTuple, writeTuple } from '../tuples/write.ts';
 import { copyJob, timed } from './copies.ts';
 import {
   cancelJob,
@@ -21,8 +21,13 @@ import type { JobParts } from './job-parts.ts';
 import { jobReasons } from './reasons.ts';
 import { copyOfStep } from './steps.ts';
 
-/** Ends an intent, if it exists. */
-export function resolve(state: JobParts, name: AttemptId | ClaimKey, commits: boolean): void {
+/** Ends an intent, if it exists. `decidedAtMs` is on the clock of its home. */
+export function resolve(
+  state: JobParts,
+  name: AttemptId | ClaimKey,
+  commits: boolean,
+  decidedAtMs: TimestampMs = state.timestampMs,
+): void {
   const { intents, tuples } = state;
   const intent = intents.get(name);
   if (intent === undefined) return;
@@ -31,6 +36,7 @@ export function resolve(state: JobParts, name: AttemptId | ClaimKey, commits: bo
     const row = tuples.rowOf(present(effect.tuple, 'a prepared effect must have a tuple'));
     // Only a tuple that is damaged on all replicas can be gone.
     if (row === noRow) continue;
+    if (commits && effect.kind === 'insert') dateTuple(state, row, decidedAtMs);
     if (commits) carryOut(state, intent.space, effect);
     else if (effect.kind === 'insert') tuples.remove(row);
   }

@@ -635,7 +635,8 @@ export class StateModel {
       .map((to) => {
         const number = (this.sent.get(to) ?? 0) + 1;
         this.sent.set(to, number);
-        this.outbox.push({ to, number, space, tuples: [], resolution: { attempt, commits } });
+        const resolution = { attempt, commits, ...(commits && { timestampMs: this.timestampMs }) };
+        this.outbox.push({ to, number, space, tuples: [], resolution });
         return { partition: to, number };
       });
   }
@@ -655,6 +656,8 @@ export class StateModel {
       this.tuples.get(effect.tuple as TupleId) ?? this.#add(space, contents as NewTuple);
     if (step) tuple.steps = [...tuple.steps, step];
     if (completes || kind === 'remove') this.#forgetTake(tuple);
+    if (kind === 'insert' && this.timestampMs - tuple.writtenAtMs < 30_000)
+      tuple.writtenAtMs = this.timestampMs;
     if (contents && kind === 'insert') this.#reveal(tuple, contents);
     else if (contents) this.#replace(tuple, effect, contents);
     else if (completes && tuple.restart && kind !== 'remove') this.#restart(tuple);

@@ -92,7 +92,7 @@ export function decide(
   commits: boolean,
 ): OutboxMessagePlace[] {
   return partitions.flatMap((partition) => {
-    const resolution = { attempt, commits };
+    const resolution = commits ? { attempt, commits, timestampMs: state.timestampMs } : { attempt, commits };
     if (partition !== state.partition)
       return state.outbox.add(partition, { space, tuples: [], resolution, layout });
     resolve(state, attempt, commits);

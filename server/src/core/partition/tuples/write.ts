@@ -25,12 +25,21 @@ export interface TupleParts extends EventParts {
   tupleCounter: number;
 }
 
+/** The place of a tuple in the order by age across partitions. */
+export interface Age {
+  readonly writtenAtMs: number;
+  readonly id: number;
+}
+
 /** The start of the clock in tuple ids (2020). Replicas must agree on this and the next two constants. */
 const clockStartMs = 1_577_836_800_000;
 /** A partition that writes faster runs ahead of the clock for a while. */
 const countersPerMs = 8;
 /** Reached in 2054, or with a wrong clock. Half of the counters remain, and then grow by one for each write. */
 const clockCounterMax = 2 ** 43;
+
+/** Clocks that differ by more than this many ms are wrong (semantics 4.33). Replicas must agree on it. */
+const skewMsMax = 30_000;
 
 const never = Number.POSITIVE_INFINITY;
 
@@ -80,11 +89,17 @@ export function revealTuple(state: TupleParts, row: Row, { leaseMs, delayMs }: N
   state.eventLog.add('written', state, row, dueMs < never ? dueAt(dueMs) : undefined);
 }
 
+/** M7: the tuples of a commit have the time of its home in all partitions, so that their ids decide their order. */
+export function dateTuple({ tuples }: TupleParts, row: Row, committedAtMs: TimestampMs): void {
+  if (Math.abs(committedAtMs - tuples.rows.writtenAtMs(row)) < skewMsMax)
+    tuples.rows.setWrittenAt(row, committedAtMs);
+}
+
 /**
  * M7: counters keep in step with the clock, so ids show the order of writes across partitions, and after a merge
  * (a hybrid logical clock: Kulkarni 2014).
  */
-function counterAt({ timestampMs }: TupleParts): number {
+export function counterAt(timestampMs: TimestampMs): number {
   return Math.min((timestampMs - clockStartMs) * countersPerMs, clockCounterMax);
 }
 
@@ -96,9 +111,19 @@ export function firstWrittenAtMs(id: TupleId, writtenAtMs: number): number {
   return Math.min(writtenAtMs, clockStartMs + Math.floor(counterOf(id) / countersPerMs));
 }
 
+export function ageOf({ id, writtenAtMs }: Age & { readonly id: TupleId }): Age {
+  return { writtenAtMs: firstWrittenAtMs(id, writtenAtMs), id };
+}
+
+/** Negative if `one` is older. */
+export function compareAges(one: Age, other: Age): number {
+  return one.writtenAtMs - other.writtenAtMs || one.id - other.id;
+}
+
 /** The caller has set the times and the state in `newColumns`. */
-function addRow(state: TupleParts, space: SpaceId, { slot, bytes, original }: NewTuple): Row {
-  state.tupleCounter = Math.max(state.tupleCounter + 1, counterAt(state));
+function addRow(state: TupleParts, space: SpaceId, tuple: NewTuple): Row {
+  const { slot, bytes, original, counter = counterAt(state.timestampMs) } = tuple;
+  state.tupleCounter = Math.max(state.tupleCounter + 1, counter);
   newColumns.id = idIn(state.partition, state.tupleCounter) as TupleId;
   newColumns.revision = state.revision;
   newColumns.writtenAtMs = original?.writtenAtMs ?? state.timestampMs;

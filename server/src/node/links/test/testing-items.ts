@@ -541,6 +541,7 @@ export const answers: Makers<Answer> = {
         turn: { slot: prng.below(4_096) as Slot, load: prng.below(9), restedAtMs: orZero(prng) },
       }),
       writtenAtMs: orZero(prng),
+      id: wide(prng),
     },
     isByAge: flag(prng),
   }),

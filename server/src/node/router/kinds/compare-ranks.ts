@@ -1,11 +1,12 @@
 /** The order of a take across partitions (semantics 3.24). Leaders rank their offers, and the router compares them. */
 import { compareBytes } from '@tuplet/proto';
+import { compareAges } from '../../../core/partition/tuples/write.ts';
 import type { Query, Rank } from '../../../schema/gen/coordination.ts';
 
 /** Negative if the take must get the tuple of `one` first. */
 export function compareRanks(one: Rank, other: Rank, { order, max, needsRoom }: Query): number {
   if (one.isLaterStage !== other.isLaterStage) return one.isLaterStage ? -1 : 1;
-  const age = one.writtenAtMs - other.writtenAtMs;
+  const age = compareAges(one, other);
   // Semantics 10.4: the later stages of a pipeline are newer.
   if (needsRoom || one.isLaterStage) return -age;
   const key = compareBytes(one.key, 0, one.key.length, other.key, 0, other.key.length);

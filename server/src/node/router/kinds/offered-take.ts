@@ -181,19 +181,12 @@ export class OfferedTake implements Call {
   /** C2: answers every offer. After the end of the call, the router answers them. */
   #offer(offer: Offer): void {
     const best = this.#best;
-    if (this.#acceptance !== undefined || (best && !this.#isBetter(offer, best)))
-      this.#decline(offer);
+    const isWorse = best !== undefined && compareRanks(offer.rank, best.rank, this.query) >= 0;
+    if (this.#acceptance !== undefined || isWorse) this.#decline(offer);
     else {
       if (best !== undefined) this.#decline(best);
       this.#best = offer;
     }
-  }
-
-  /** Between equal offers, the takes of a session alternate. Otherwise the nearest partition would always win. */
-  #isBetter(one: Offer, other: Offer): boolean {
-    const turnOf = ({ partition }: Offer): number =>
-      (this.#partitions.indexOf(partition) + this.#operation.sequence) % this.#partitions.length;
-    return (compareRanks(one.rank, other.rank, this.query) || turnOf(one) - turnOf(other)) < 0;
   }
 
   #decline({ partition, epoch, offer }: Offer): void {

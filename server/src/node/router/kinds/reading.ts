@@ -6,7 +6,7 @@ import { answerTupleBytesMax } from '../../../base/limits.ts';
 import { ExactSum } from '../../../base/sum.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import { comparePositions, noKey, sortKey } from '../../../core/partition/store/order.ts';
-import { firstWrittenAtMs } from '../../../core/partition/tuples/write.ts';
+import { ageOf, compareAges } from '../../../core/partition/tuples/write.ts';
 import type {
   Count,
   Found,
@@ -187,10 +187,7 @@ export class ReadCall extends SearchCall {
     const [position, otherPosition] = [this.#positionOf(one), this.#positionOf(other)];
     if (this.#fingerprint !== undefined) return comparePositions(position, otherPosition, order);
     const byKey = comparePositions(position, { ...otherPosition, id: position.id }, order);
-    return (
-      byKey ||
-      firstWrittenAtMs(one.id, one.writtenAtMs) - firstWrittenAtMs(other.id, other.writtenAtMs)
-    );
+    return byKey || compareAges(ageOf(one), ageOf(other));
   }
 
   /** The first tuples, as far as they fit into an answer and no match is missing between them. */

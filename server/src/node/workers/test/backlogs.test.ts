@@ -8,8 +8,8 @@ const [older, newer] = [1, 2] as [PartitionId, PartitionId];
 function nextTwo(isEmptied: boolean): unknown[] {
   const backlogs = new Backlogs();
   backlogs.refreshed([older, newer], 0);
-  backlogs.served(older, 100, isEmptied);
-  backlogs.served(newer, 200, isEmptied);
+  backlogs.served(older, { writtenAtMs: 100, id: 1 }, isEmptied);
+  backlogs.served(newer, { writtenAtMs: 100, id: 2 }, isEmptied);
   return [backlogs.next(2, 0), backlogs.next(2, 0)];
 }
 

@@ -96,7 +96,8 @@ function receive(
 }
 
 function rankedOffer(caller: Caller, from: PartitionId, n: number, more: Partial<Rank> = {}): void {
-  const rank = { isLaterStage: false, alternative: 0, key: keyOf(0), writtenAtMs: 50, ...more };
+  const age = { writtenAtMs: 50, id: 5 };
+  const rank = { isLaterStage: false, alternative: 0, key: keyOf(0), ...age, ...more };
   receive(caller, from, {
     kind: 'offer',
     operation: operation(session, 1),
@@ -121,7 +122,8 @@ test('C6: a take accepts the best offer, whichever comes first [3.24]', (t) => {
     worse: Partial<Rank>,
     Partial<Query>?,
   ])[] = [
-    [{ writtenAtMs: 49 }, {}],
+    [{ writtenAtMs: 49, id: 6 }, {}],
+    [{ id: 4 }, {}],
     [{ key: keyOf(0.5), writtenAtMs: 51 }, {}],
     [{}, { key: keyOf(9), alternative: 1 }],
     [{ ...turn(0, 9), writtenAtMs: 51 }, turn(2, 0)],
