@@ -50,6 +50,7 @@ import { Mutations } from './mutations.ts';
 import { beginWork, rowBytes } from './search/comparison-budget.ts';
 import type { Queue } from './search/queues/queue.ts';
 import type { SearchCaller } from './search/searches.ts';
+import { RepeatedReceipts } from './sessions/repeated-receipts.ts';
 import { Admission, SessionHome } from './sessions/sessions.ts';
 import { encodedContents, isObsolete } from './splits/closing.ts';
 import { hasMoved } from './splits/layout-checks.ts';
@@ -95,6 +96,7 @@ export class Leader implements RowObserver {
   readonly #outboxMessages: OutboxMessages;
   readonly #transactionReads: TransactionReads;
   readonly #validations: Validations;
+  readonly #repeatedReceipts: RepeatedReceipts;
   readonly #claims: ClaimWatches;
   readonly #readers: ReaderCalls;
   readonly #defines: DefineCalls;
@@ -118,6 +120,7 @@ export class Leader implements RowObserver {
     this.#housekeeping = new Housekeeping(context);
     this.#transactionReads = new TransactionReads(context);
     this.#validations = new Validations(context);
+    this.#repeatedReceipts = new RepeatedReceipts(context);
     context.blocked.wound = (intent) => this.#mutations.coordinator.participant.wound(intent);
     this.#claims = new ClaimWatches(context);
     this.#readers = new ReaderCalls(context, this.#takes, this.#outboxMessages);
@@ -576,10 +579,16 @@ export class Leader implements RowObserver {
     else this.#reads.get(from, message);
   }
 
-  /** E3. Always logs an entry. If this leader was replaced, its own state may be outdated. */
+  /** E3. Logs an entry even if it finds nothing to do. If this leader was replaced, its own state may be outdated. */
   #acknowledge(from: RouterId, message: Acknowledge): void {
     const { call, session, lowWatermark, receipts, returned, canWait } = message;
     const { state, limits } = this.#context;
+    const answer = (): void => this.#context.answer(from, call, { kind: 'done' });
+    if (this.#repeatedReceipts.join(message, answer)) {
+      if (!canWait) this.#context.proposeWaiting();
+      return;
+    }
+    const applied = this.#repeatedReceipts.add(message);
     const parts = [...batches(limits, receipts, ({ tuple }) => jobsWork(state, [tuple]))];
     const last = parts.pop() ?? [];
     const command: Command = { kind: 'receipt', session, lowWatermark, receipts: last, returned };
@@ -592,7 +601,8 @@ export class Leader implements RowObserver {
       );
     const done = (): void => {
       this.#takes.dropReturned(session, returned);
-      this.#context.answer(from, call, { kind: 'done' });
+      answer();
+      applied();
     };
     if (canWait && !this.#holdsOthersUp(receipts)) this.#context.proposeLater(command, done);
     else this.#context.propose(command, done);

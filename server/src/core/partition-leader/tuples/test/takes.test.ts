@@ -599,6 +599,25 @@ test('E3: a receipt does not wait if it lets the next tuple of an ordered key ou
   t.is(group.take('result').flatMap(handed).length, 1);
 });
 
+test('E3: a repeated receipt gets no entry, and is answered when the first one is applied [4.18]', (t) => {
+  const group = newGroup();
+  const { session, sequence, lowWatermark } = operation(withSession(group), 1);
+  put(group, newTuple('job', 1));
+  group.receive(1, take(group, operation(session, 1), job));
+  group.settle();
+  const tuples = group.take('result').flatMap(handed);
+  const receipts = tuples.map(({ id }) => ({ sequence, tuple: id }));
+  const told = { session, lowWatermark, receipts, returned: [], canWait: false };
+  const acknowledge = (call: number): void =>
+    group.receive(1, { kind: 'acknowledge', call, ...told });
+  for (const call of [1, 2, 3]) acknowledge(call);
+  t.deepEqual([group.pending.length, group.take('done').length], [1, 0]);
+  group.settle();
+  t.deepEqual([group.state.tuples.counts().handed, group.take('done').length], [0, 3]);
+  acknowledge(4);
+  t.deepEqual([group.pending.length, group.take('done').length], [0, 1]);
+});
+
 test('E3: a returned take gives its tuple back, and can get no other', (t) => {
   const group = newGroup();
   const session = withSession(group);
