@@ -283,7 +283,7 @@ export class PartitionState implements PartitionParts {
   nextForgetMs(): number {
     return Math.min(
       this.eventLog.forgetMs(this.timestampMs),
-      this.requests.forgetMs,
+      this.requests.forgetMs(this.timestampMs),
       this.finished.dueMs,
       this.family.oldestMergeMs + this.limits.eventAgeMs,
     );

@@ -550,11 +550,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
   #isIdleTimestamp({ command, timestampMs }: GroupEntry<Command, Outcome>): boolean {
     if (command.kind !== 'expire' || command.tuples.length > 0) return false;
     const { eventLog, requests, finished } = this.#state;
-    return (
-      eventLog.bytes === 0 &&
-      requests.forgetMs === Number.POSITIVE_INFINITY &&
-      finished.dueMs > timestampMs
-    );
+    return eventLog.bytes === 0 && requests.bytes === 0 && finished.dueMs > timestampMs;
   }
 
   protected override applyCommand(

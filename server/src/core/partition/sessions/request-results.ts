@@ -85,11 +85,15 @@ export class RequestResults {
 
   /**
    * When an idle partition must apply an entry to remove old results. Infinity if there are none.
-   * By then the oldest result is twice as old as its limit, so that one entry removes many.
+   * By then the oldest result is twice as old as its limit, so that one entry removes many. After a jump, entries keep
+   * the clock moving. Otherwise each election would look like another jump, and could keep the results forever.
    */
-  get forgetMs(): number {
+  forgetMs(timestampMs: TimestampMs): number {
     const { requestResultMs } = this.#limits;
-    return Math.max(this.#oldest.nextMs + 2 * requestResultMs, this.jumpedAtMs + requestResultMs);
+    const keptUntilMs = this.jumpedAtMs + requestResultMs;
+    if (timestampMs >= keptUntilMs || this.#shares.size === 0)
+      return this.#oldest.nextMs + 2 * requestResultMs;
+    return Math.min(keptUntilMs, timestampMs + (jumpShare * requestResultMs) / 2);
   }
 
   /** Memory used, in bytes. */

@@ -95,7 +95,6 @@ test('after the clock has jumped with a new leader, no result is too old for 5 m
   write(d, request(1));
   d.do({ kind: 'lead' }, 10 * requestResultMs);
   t.true(resultIn(d.state, request(1)) !== undefined);
-  t.is(d.state.nextForgetMs(), d.timestampMs + requestResultMs);
   const copy = loadState(chunksOf(d.state));
   for (const state of [d.state, copy]) t.is(d.timestampMs, state.requests.jumpedAtMs);
   d.do({ kind: 'expire', tuples: [] }, requestResultMs - 1);
@@ -110,6 +109,18 @@ test('frequent elections do not keep old results [4.16]', (t) => {
   for (let ms = 0; ms <= d.state.limits.requestResultMs; ms += 10_000)
     d.do({ kind: 'lead' }, 10_000);
   t.is(resultIn(d.state, request(1)), undefined);
+});
+
+test('elections in an idle partition do not keep old results [4.16]', (t) => {
+  const d = new Driver({ eventBytesMax: 0 });
+  write(d, request(1));
+  for (let minute = 0; minute < 7; minute += 1) {
+    const electionMs = d.timestampMs + 60_000;
+    while (d.state.nextForgetMs() < electionMs)
+      d.do({ kind: 'expire', tuples: [] }, d.state.nextForgetMs() - d.timestampMs);
+    d.do({ kind: 'lead' }, electionMs - d.timestampMs);
+    t.is(resultIn(d.state, request(1)) !== undefined, minute < 5);
+  }
 });
 
 test('a merge keeps the results that the child has kept after an outage [4.16]', (t) => {
