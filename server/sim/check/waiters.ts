@@ -15,6 +15,8 @@ const settleNs = 1_000 * nsPerMs;
  * The end of a wait is answered within 50 ms (semantics 3.20), plus the time of request and answer.
  */
 const endAnsweredMs = 50;
+/** The same for a take without a session. */
+const sessionlessAnsweredMs = 1_000;
 /** Added to the time of a request: how long a partition needs to learn of a session. */
 const arrivedMs = 500;
 
@@ -182,7 +184,8 @@ export const waitEnds: Checker = {
       // The first call of a session is sent when the session is open.
       const isFirst = (firstAnswers.get(sessionOf(operation)) ?? 0) >= operation.invoked;
       const ways = Number(isFirst) + roundsOf(operation);
-      const lateMs = endAnsweredMs + ways * history.wayMs + receiptWaitMs(history, operation);
+      const graceMs = operation.arguments.session === false ? sessionlessAnsweredMs : endAnsweredMs;
+      const lateMs = graceMs + ways * history.wayMs + receiptWaitMs(history, operation);
       const due = operation.invoked + (waitMs + lateMs) * nsPerMs;
       if (
         operation.completed <= due ||

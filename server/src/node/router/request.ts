@@ -205,6 +205,8 @@ export interface TakeRequest {
   readonly waitMs: number;
   /** How long it waited before it was routed again. It keeps its place in line (semantics 3.26). */
   readonly waitedMs?: number;
+  /** Set if the session is the node's, because the caller has none. */
+  readonly isSessionless?: true;
   /** Set to claim the tuples instead of removing them. */
   readonly claim?: ClaimRequest | undefined;
   /** Set to ask only this one of the partitions that can have a match. */
@@ -579,7 +581,8 @@ export type Answer =
     }
   /** cancel, delete-schedule, remove-reader. */
   | { readonly kind: 'removed'; readonly found: boolean }
-  | Pick<SettledResult, 'kind' | 'lost' | 'stopped'>
+  /** `failure`: a partition that may have the `lost` claims has rejected the request. */
+  | (Pick<SettledResult, 'kind' | 'lost' | 'stopped'> & { readonly failure?: Failure })
   /** acknowledge: what is confirmed. */
   | {
       readonly kind: 'received';

@@ -82,6 +82,8 @@ const requestCopies = 8;
 const watchesShare = 0.9;
 /** After the end of a wait, a call must be answered within this time, in ms (semantics 3.20). */
 const waitGraceMs = 50;
+/** The same for a take without a session. An SDK would ask a slow partition again, but this caller cannot. */
+const sessionlessGraceMs = 1_000;
 /** Timeout of a call that does not wait, in ms, including the search for a leader. */
 const callMsMax = 10_000;
 /**
@@ -867,7 +869,9 @@ export class Router {
       return;
     }
     open.waitEndMs = undefined;
-    this.#deadlines.set(number, now + waitGraceMs);
+    const { request } = open;
+    const isSessionless = request.kind === 'take' && (!request.operation || request.isSessionless);
+    this.#deadlines.set(number, now + (isSessionless ? sessionlessGraceMs : waitGraceMs));
     open.call.endWait?.();
   }
 }

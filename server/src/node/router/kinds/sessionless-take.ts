@@ -109,6 +109,7 @@ export class SessionlessTake implements Call {
       kind,
       space,
       operation: own,
+      isSessionless: true,
       template,
       max,
       min,

@@ -323,7 +323,7 @@ test('a take that timed out before the node had a session takes nothing afterwar
   const bench = new RouterBench();
   const { answers } = bench.call(take({ operation: undefined, waitMs: 10 }));
   const open = bench.one('open-session');
-  bench.clock.advance(100);
+  bench.clock.advance(1_100);
   t.deepEqual(answers.map(reasonOf), ['NO_LEADER']);
   const session = idIn(open.to as PartitionId, 9) as SessionId;
   bench.reply(open, open.to, { kind: 'session-opened', session, leaseMs: 10_000 });
@@ -336,14 +336,14 @@ test('a take keeps waiting for a session of the node until its own wait ends', (
   bench.clock.advance(59_000);
   t.deepEqual(answers, []);
   t.true(bench.sent().length > 1, 'the node tries again to open a session');
-  bench.clock.advance(1_100);
+  bench.clock.advance(2_100);
   t.like(answers, [{ reason: 'NO_LEADER' }]);
   bench.sent();
   bench.clock.advance(60_000);
   t.deepEqual(bench.sent(), []);
 });
 
-test('3.20 a take whose wait ends while its session is opened is answered within 50 ms', (t) => {
+test('3.20 a take whose wait ends while its session is opened is answered within 1 s', (t) => {
   const bench = new RouterBench();
   const { answers } = bench.call(take({ operation: undefined, waitMs: 100 }));
   const open = bench.one('open-session');
@@ -352,7 +352,7 @@ test('3.20 a take whose wait ends while its session is opened is answered within
   bench.reply(open, open.to, { kind: 'session-opened', session, leaseMs: 10_000 });
   const sent = bench.one('take');
   t.true(sent.waitEnded, 'the take tries only once');
-  bench.clock.advance(29);
+  bench.clock.advance(979);
   t.deepEqual(answers, []);
   bench.clock.advance(1);
   t.deepEqual(answers.map(reasonOf), ['NO_LEADER']);
@@ -360,6 +360,14 @@ test('3.20 a take whose wait ends while its session is opened is answered within
   bench.clock.turn();
   t.deepEqual(bench.one('acknowledge').returned.map(Number), [1], 'the tuple is given back');
   t.is(answers.length, 1);
+});
+
+test('3.20 a take without a session waits up to 1 s for a slow partition', (t) => {
+  const { bench, answers } = own({ waitMs: 30 });
+  const sent = bench.one('take');
+  bench.clock.advance(1_029);
+  bench.reply(sent, sent.to, { kind: 'result', result: handed });
+  t.deepEqual(answers[0]?.map(reasonOf), ['found']);
 });
 
 test('a take whose session has ended restarts in another session at once', (t) => {
