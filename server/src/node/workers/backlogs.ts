@@ -75,10 +75,7 @@ export class Backlogs {
   }
 
   /** Among equal ones, returns the partition that has waited longest. */
-  #least(
-    field: 'turn' | 'age',
-    partitions: Iterable<PartitionId>,
-  ): PartitionId | undefined {
+  #least(field: 'turn' | 'age', partitions: Iterable<PartitionId>): PartitionId | undefined {
     let least: PartitionId | undefined;
     for (const partition of partitions) {
       least ??= partition;

@@ -180,7 +180,14 @@ export class Settlements {
     if (answer.kind === 'committed') for (const each of settlements) this.#finish(each, undefined);
     else if (answer.kind === 'settled') {
       const [lost, stopped] = [new Set(answer.lost), new Set(answer.stopped)];
+      const { failure } = answer;
+      if (failure !== undefined)
+        this.#answered(
+          settlements.filter((_, at) => lost.has(at)),
+          failure,
+        );
       for (const [at, settlement] of settlements.entries()) {
+        if (failure !== undefined && lost.has(at)) continue;
         if (lost.has(at) || stopped.has(at))
           this.#explain(settlement, lost.has(at), stopped.has(at));
         else this.#finish(settlement, undefined);

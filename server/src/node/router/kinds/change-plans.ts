@@ -163,7 +163,8 @@ function answerOfAll(request: ChangeRequest, outcomes: readonly PartOutcome[]): 
     .reduce(bothSettled, undefined);
   if (settled === undefined || (failure !== undefined && settled.lost.length === items.length))
     return present(failure, 'a part must be settled or have failed');
-  if (failure !== undefined && settled.lost.length > 0) return partlyDone(failure);
+  if (failure !== undefined && settled.lost.length > 0)
+    return errorRow(failure.reason).retryable ? partlyDone(failure) : { ...settled, failure };
   return many
     ? settled
     : answerForOne(settled, present(items[0], 'there must be a claim').outcome.kind);

@@ -87,3 +87,22 @@ test('a definition stays in doubt if a busy leader rejects its restarted call [1
   bench.clock.advance(30_000);
   t.like(answers[0], { reason: 'OUTCOME_UNKNOWN' });
 });
+
+test('if one partition rejects the steps of several jobs for good, the answer says which are left', (t) => {
+  const bench = splitBench();
+  const outcome = { kind: 'step', name: 'a', result: undefined } as const;
+  const revision = 1 as LogIndex;
+  const items = [1, 2].map((n) => ({ tuple: idIn(parent, n) as TupleId, revision, outcome }));
+  const { answers } = bench.call({
+    kind: 'settle',
+    space: jobs,
+    operation: undefined,
+    items,
+    many: true,
+  });
+  const rejection = { kind: 'rejected', reason: 'TUPLE_TOO_LARGE', message: '' } as const;
+  const settled = { kind: 'result', result: { kind: 'settled', lost: [1] } } as const;
+  for (const { to, message } of bench.sent())
+    bench.reply(message, to, to === parent ? settled : rejection);
+  t.like(answers, [{ kind: 'settled', lost: [1], failure: { reason: 'TUPLE_TOO_LARGE' } }]);
+});

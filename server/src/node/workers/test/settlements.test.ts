@@ -56,7 +56,7 @@ function start(count = 1) {
     calls.map(({ request }) =>
       request.kind === 'commit' ? request.transaction.changes.length : 0,
     );
-  return { calls, sent, jobs, settlements, report, complete, sizes };
+  return { calls, sent, claims, jobs, settlements, report, complete, sizes };
 }
 
 const tuple = { bytes: Uint8Array.of(7), leaseMs: undefined };
@@ -150,4 +150,20 @@ test('the node releases a job whose completion finds it stopped [5.26]', (t) => 
     kind: 'settle',
     items: [{ outcome: { kind: 'release', retryMs: 0 } }],
   });
+});
+
+test('a step that one partition rejects does not hold up the others of its request [14.4]', (t) => {
+  const { calls, sent, claims, settlements } = start(3);
+  const outcome = { kind: 'step', name: 'a', result: undefined } as const;
+  for (const claim of claims) settlements.receive({ id: claim.tuple, item: { ...claim, outcome } });
+  settlements.flush();
+  const failure = { reason: 'TUPLE_TOO_LARGE', message: '' } as const;
+  calls[0]?.answer({ kind: 'settled', lost: [1, 2], failure });
+  calls[1]?.answer({ kind: 'settled', lost: [] });
+  calls[2]?.answer(failure);
+  t.deepEqual(sent, [
+    { kind: 'reply', id: 1, error: undefined },
+    { kind: 'reply', id: 2, error: undefined },
+    { kind: 'reply', id: 3, error: failure },
+  ]);
 });
