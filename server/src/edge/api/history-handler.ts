@@ -85,7 +85,9 @@ export function historyHandler(
     const space = failure ?? spaces.resolve(ref);
     if (isFailure(space)) throw new RejectedError(space);
     const isCancelled = (): boolean => stream.cancelled;
-    const wanted = { ...pageRequestOf(request, space), removes, isCancelled };
+    // The search keeps its template, and the router knows a large one by its identity.
+    const template = request.template?.slice() ?? null;
+    const wanted = { ...pageRequestOf({ ...request, template }, space), removes, isCancelled };
     const client = caller?.permissions.user ?? peer.slice(0, peer.lastIndexOf(':'));
     const own = clients.filter((each) => each === client).length;
     if (own >= clientSearchesMax || clients.length >= searchesMax) throw new RejectedError(busy);
@@ -95,7 +97,7 @@ export function historyHandler(
     );
     if (isFailure(page)) throw new RejectedError(page);
     // Only an empty page can be the result of a template that never matches.
-    const checked = page.jobs.length + (page.removed ?? 0) === 0 ? request.template : null;
+    const checked = page.jobs.length + (page.removed ?? 0) === 0 ? template : null;
     const mismatch = await new Promise<Failure | undefined>((done) =>
       ports.checkTemplate(ref, checked ?? undefined, done),
     );
@@ -184,7 +186,7 @@ function pageRequestOf(
   checkLength('reason', reason.length, [0, reasonLengthMax], 'characters');
   checkLength('containing', containing.length, [0, valuesMax], 'values');
   // A search asks all partitions, so it only needs the template of the target.
-  const target = request.template && space.target(request.template.slice(), 'template');
+  const target = request.template && space.target(request.template, 'template');
   if (target !== null && isFailure(target)) throw new RejectedError(target);
   const query: HistoryQuery = {
     space: space.id,
