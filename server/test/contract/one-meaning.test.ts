@@ -602,15 +602,26 @@ both('the tuples of one call keep their order [3.24, 14.7]', async (t, bed) => {
   const started: number[] = [];
   await new Promise<void>((resolve) => {
     const worker = space.worker(all, ([, key]) => {
-      if (started.push(key) === 180) resolve(worker.close());
+      if (started.push(key) === 60) resolve(worker.close());
     });
   });
   t.true(
-    started.every((key, at) => key - (20 + at) < 50),
+    started.every((key, at) => key - (20 + at) < 30),
     started.join(' '),
   );
 
   await bed.mergeAll();
   const rest = numbers(300).filter((key) => key >= 20 && !started.includes(key));
   t.deepEqual(inOrder(await space.readMany(all)), rest);
+});
+
+both('the results of a job cannot exceed a whole quota [10.10]', async (t, bed) => {
+  const { client, space, spread } = bed;
+  await spread();
+  await client.admin.setSpaceQuotas(jobs, { maxTuples: 100 });
+  await space.write(['job']);
+  const results = numbers(150).map((key) => ['item', key, 0]);
+  const claim = await space.claim(['job']);
+  t.like(await t.throwsAsync(claim.complete(results)), { reason: 'REQUEST_TOO_LARGE' });
+  t.is(await space.count(items), 0);
 });

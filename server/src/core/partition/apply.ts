@@ -503,7 +503,12 @@ function handOver(
     bytes += handedBytes(tuples.rows.size(row));
     handed.push(handedTuple(state, row));
   }
-  state.sessions.add(operation, { handed: rows, change: undefined, bytes, digest: operation.digest });
+  state.sessions.add(operation, {
+    handed: rows,
+    change: undefined,
+    bytes,
+    digest: operation.digest,
+  });
   return { kind: 'handed', tuples: handed };
 }
 

@@ -167,7 +167,8 @@ export function deliver(state: SettleParts, { from, outboxMessages }: DeliverCom
       continue;
     }
     for (const tuple of forward(state, from, message)) writeTuple(state, space, tuple);
-    if (resolution !== undefined) resolve(state, resolution.attempt, resolution.commits, resolution.timestampMs);
+    if (resolution !== undefined)
+      resolve(state, resolution.attempt, resolution.commits, resolution.timestampMs);
     if (wait !== undefined) receiveWaitMessage(state, from, wait);
   }
 }

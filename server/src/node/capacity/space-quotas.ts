@@ -162,7 +162,7 @@ export class Quotas {
   #fullness(
     { id, name }: Pick<SpaceRecord, 'id' | 'name'>,
     { tuplesMax, bytesMax }: SpaceQuotas,
-    growth: TupleUse,
+    growth: ChangeGrowth,
     share: number,
   ): RequestRejection | undefined {
     if (growth.tuples <= 0 && growth.bytes <= 0) return undefined;
@@ -184,7 +184,7 @@ export class Quotas {
         const message = `${adds} ${unit} can never fit into space ${name}, whose quota is ${max}; write fewer at once, or ${fix}`;
         return { reason: 'REQUEST_TOO_LARGE', message };
       }
-      if (use[unit] + excess + adds <= max * share) continue;
+      if (growth.isAdmitted || use[unit] + excess + adds <= max * share) continue;
       const more = `${adds} more would exceed ${share === 1 ? '' : 'twice '}its quota of ${max}`;
       const message =
         excess === 0

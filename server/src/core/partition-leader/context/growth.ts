@@ -27,6 +27,8 @@ export interface Growth {
   readonly isCopy?: boolean;
   /** Whether it is one of several parts, whose home has checked the rate of writes for all of them. */
   readonly isPart?: boolean;
+  /** Whether it is the sum of parts that have found room, so that only its size must be checked. */
+  readonly isAdmitted?: boolean;
 }
 
 /** The memory that a change needs, in bytes. Negative if it frees some. */

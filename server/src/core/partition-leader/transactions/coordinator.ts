@@ -19,11 +19,12 @@ import type {
   Vote,
 } from '../../../schema/gen/coordination.ts';
 import type { AbortCommand, AttemptId, Command, StoredRejection } from '../../../schema/gen/log.ts';
-import { rejected } from '../../../schema/rejections.ts';
+import { type RequestRejection, rejected } from '../../../schema/rejections.ts';
 import { storedOutcome } from '../../partition/apply.ts';
 import { partWork } from '../../partition/entry-work.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { nameOf } from '../../partition/store/intents.ts';
+import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import { ageOfNow, type Changes, type SentChange } from '../tuples/changes.ts';
@@ -54,6 +55,8 @@ interface Attempt {
   readonly batch: number[] | undefined;
   /** The work of the parts that have voted. */
   work: number;
+  /** Their growth, minus what they remove. */
+  readonly net: { tuples: number; bytes: number };
   /** Set when the first PREPARE is sent. Names the attempt and its participants, and is the entry that aborts it. */
   prepared: AbortCommand | undefined;
   /** The parts that are asked when the others have voted. */
@@ -103,7 +106,9 @@ export class Coordinator {
   }
 
   begin(sent: SentChange, asked: CommitChange): void {
-    const change = numberWrites(this.#context, withoutOtherHolders(this.#context, asked));
+    const change = sent.failure
+      ? { ...asked, parts: asked.parts.map((part) => ({ ...part, changes: [] })) }
+      : numberWrites(this.#context, withoutOtherHolders(this.#context, asked));
     const { space, parts } = change;
     // The low digits keep the order of commits that were wounded in the same ms.
     const age = Math.min(change.age, (sent.age ?? change.age) + (change.age % agesPerMs));
@@ -145,6 +150,7 @@ export class Coordinator {
       missing: [...missing],
       batch: change.isBatch ? parts.flatMap((part) => part.changes.map(() => 0)) : undefined,
       work: 0,
+      net: { tuples: 0, bytes: 0 },
       prepared: undefined,
       unasked: [],
       open: new Map(),
@@ -266,6 +272,8 @@ export class Coordinator {
         bytes: bytes + verdict.freedBytes,
       };
       attempt.work += verdict.work;
+      attempt.net.tuples += verdict.addedTuples - verdict.freedTuples;
+      attempt.net.bytes += verdict.addedBytes - verdict.freedBytes;
       attempt.missing.push(...verdict.missing);
       if (attempt.batch !== undefined)
         for (const [at, { position }] of asked.part.changes.entries())
@@ -288,6 +296,12 @@ export class Coordinator {
       return;
     }
     const { sent, prepared } = attempt;
+    const failure = sent.failure ?? this.#excessSize(attempt, ready);
+    if (failure !== undefined) {
+      this.#abort(attempt);
+      this.#changes.reject(sent, failure);
+      return;
+    }
     const command: Command = {
       kind: 'commit',
       operation: sent.message.operation,
@@ -325,6 +339,18 @@ export class Coordinator {
     return work > limits.entryWorkMax
       ? rejected('too-much-work', work, limits.entryWorkMax)
       : undefined;
+  }
+
+  /** Semantics 10.10: no commit can add more than a whole quota, although each of its parts fits. */
+  #excessSize(
+    { net, own, batch }: Attempt,
+    { footprint }: ReadyPart,
+  ): RequestRejection | undefined {
+    if (batch !== undefined || (net.tuples <= 0 && net.bytes <= 0)) return undefined;
+    const { state, ports } = this.#context;
+    const growth = growthOfEffects(state, footprint, own.isWork);
+    const [tuples, bytes] = [growth.tuples + net.tuples, growth.bytes + net.bytes];
+    return ports.overQuota({ ...growth, tuples, bytes, writes: 1, isPart: true, isAdmitted: true });
   }
 
   #refuse(

@@ -3,7 +3,7 @@
  * T10).
  */
 import type { TupleId } from '../../../base/ids.ts';
-import type { Prepare, Verdict } from '../../../schema/gen/coordination.ts';
+import type { Prepare, Prepared, Verdict } from '../../../schema/gen/coordination.ts';
 import type { AttemptId, Intent } from '../../../schema/gen/log.ts';
 import { partWork } from '../../partition/entry-work.ts';
 import { nameOf } from '../../partition/store/intents.ts';
@@ -177,18 +177,25 @@ export class Participant {
       const { message, missing, work } = request;
       const ids = message.isBatch && intent?.effects.flatMap(({ tuple }) => tuple ?? []);
       const batch = ids ? { ids } : undefined;
-      this.#vote(request, { kind: 'prepared', missing, batch, work, ...this.#freedBy(intent) });
+      this.#vote(request, { kind: 'prepared', missing, batch, work, ...this.#growthOf(intent) });
     }
   }
 
   /**
-   * The part's net removals, which the home can offset against the quota. 0 if the part grows: that growth was already
-   * checked here.
+   * The part's net removals, which the home can offset against the quota, or its net growth, which was already checked
+   * here.
    */
-  #freedBy(intent: Intent | undefined): { freedTuples: number; freedBytes: number } {
+  #growthOf(
+    intent: Intent | undefined,
+  ): Pick<Prepared, `${'freed' | 'added'}${'Tuples' | 'Bytes'}`> {
     const net = intent && growthOfIntent(this.#context.state.tuples, intent).net;
     const { tuples = 0, bytes = 0 } = net ?? {};
-    return { freedTuples: Math.max(0, -tuples), freedBytes: Math.max(0, -bytes) };
+    return {
+      freedTuples: Math.max(0, -tuples),
+      freedBytes: Math.max(0, -bytes),
+      addedTuples: Math.max(0, tuples),
+      addedBytes: Math.max(0, bytes),
+    };
   }
 
   /**

@@ -44,8 +44,11 @@ export class Validations {
     return { ...message, reads };
   }
 
-  /** An intent that would change a read may already have committed, so the call waits for it. */
-  #validate(from: RouterId, message: Validate): void {
+  /**
+   * An intent that would change a read may already have committed, so the call waits for it. T10: it wounds only one,
+   * because two writers could prepare in turns forever. The next run has holds, which keep them away.
+   */
+  #validate(from: RouterId, message: Validate, hasWounded = false): void {
     const { state, openReads, conflicts, blocked, ports } = this.#context;
     const { call, space, age } = message;
     const reads = openReads.allOf(space, message.reads);
@@ -53,13 +56,15 @@ export class Validations {
       reads && state.intents.count > 0
         ? state.intents.blockerOf(footprintOfReads(space, reads))
         : undefined;
-    if (intent !== undefined) {
+    const wounds = intent !== undefined && age < intent.age;
+    if (intent !== undefined && !(wounds && hasWounded)) {
       const giveUp = (): void => this.#context.answer(from, call, lockedTooLong);
-      blocked.afterIntents([intent], age, () => this.#validate(from, message), giveUp);
+      const again = (): void => this.#validate(from, message, hasWounded || wounds);
+      blocked.afterIntents([intent], age, again, giveUp);
       return;
     }
     openReads.closeAll(space, message.reads);
-    if (reads !== undefined)
+    if (reads !== undefined && intent === undefined)
       ports.confirm(() => this.#context.answer(from, call, { kind: 'done' }));
     else if (message.isProcedure) this.#context.answer(from, call, changed);
     else

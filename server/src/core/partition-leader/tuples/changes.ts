@@ -37,6 +37,8 @@ export interface SentChange {
   readonly busyEndMs?: number;
   /** For a commit: the partition of the last such tuple. */
   readonly busyIn?: PartitionId;
+  /** Set when a commit has waited for such a tuple in vain. It fails with this, unless its reads have changed (T6). */
+  readonly failure?: RequestRejection;
   /** Deadline for waiting for splits and merges of other partitions, in monotonic ms. Set at the first such wait. */
   readonly layoutWaitEndMs?: number;
 }
@@ -170,6 +172,10 @@ export class Changes {
     const { nowMs, busy } = this.#context;
     const { waitedMs = 0 } = sent.message;
     const { busyEndMs: endMs = nowMs + Math.max(busyMsMin, busyMsMax - waitedMs) } = sent;
+    if (nowMs >= endMs && sent.failure === undefined && readsInSeveralParts(sent)) {
+      this.retry({ ...sent, failure: stillBusy(tuple) });
+      return;
+    }
     const rejection = nowMs < endMs ? this.#context.keep(sent.message) : stillBusy(tuple);
     if (rejection !== undefined) {
       this.reject(sent, rejection);
@@ -208,6 +214,11 @@ export class Changes {
     if (!this.#outboxMessages.whenDelivered(result.outboxMessages, answer))
       this.#context.answer(from, call, { ...tooManyDeliveries, inDoubt: true });
   }
+}
+
+function readsInSeveralParts({ message: { change } }: SentChange): boolean {
+  const parts = change.kind === 'commit' ? change.parts : [];
+  return parts.length > 1 && parts.some(({ reads }) => reads.length > 0);
 }
 
 function stillBusy(tuple: TupleId): RequestRejection {

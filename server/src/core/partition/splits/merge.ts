@@ -139,7 +139,10 @@ function addSession({ sessions, limits }: SplitParts, { known, operations }: Mov
     sequence >= own.lowWatermark && !own.operations.has(sequence);
   for (const { sequence, change, digest } of operations)
     if (change !== undefined && change.kind !== 'handed' && isNew(sequence))
-      sessions.add({ session, sequence }, { handed: [], change, bytes: resultBytes(change), digest });
+      sessions.add(
+        { session, sequence },
+        { handed: [], change, bytes: resultBytes(change), digest },
+      );
   const length = Math.min(lowWatermark - lowest, limits.sessionOperationsMax);
   const passed = Array.from({ length }, (_, at) => (lowest + at) as Sequence);
   for (const sequence of [...passed, ...closed].filter(isNew)) sessions.recall(session, sequence);

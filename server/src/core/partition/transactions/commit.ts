@@ -92,7 +92,9 @@ export function decide(
   commits: boolean,
 ): OutboxMessagePlace[] {
   return partitions.flatMap((partition) => {
-    const resolution = commits ? { attempt, commits, timestampMs: state.timestampMs } : { attempt, commits };
+    const resolution = commits
+      ? { attempt, commits, timestampMs: state.timestampMs }
+      : { attempt, commits };
     if (partition !== state.partition)
       return state.outbox.add(partition, { space, tuples: [], resolution, layout });
     resolve(state, attempt, commits);

@@ -640,6 +640,8 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
         missing: several(prng, 0, () => prng.below(9)),
         freedTuples: prng.below(9),
         freedBytes: prng.below(999),
+        addedTuples: prng.below(9),
+        addedBytes: orZero(prng),
         work: prng.below(999),
       },
       { kind: 'veto', rejection: veto(prng) },

@@ -784,3 +784,42 @@ test('for quotas, a tuple that another part removes makes room only once [10.10]
     t.is(here.growth?.tuples, added.length);
   }
 });
+
+test('T6: a stale read is a conflict, even if a tuple of another partition stays busy [15.6]', (t) => {
+  for (const [isStale, reason] of [
+    [true, 'CONFLICT'],
+    [false, 'TUPLE_BUSY'],
+  ] as const) {
+    const [here, there] = newPair();
+    const check = checkOf(there);
+    claimIn(here);
+    if (isStale) commit(there, 5, part(there, [setting(5)]));
+    commit(here, 10, part(here, [setting(1)]), part(there, [writing(newTuple('mail'))], check));
+    pass(5_500, here, there);
+    t.deepEqual(answers(here), [`10 ${reason}`]);
+    t.deepEqual([there.state.intents.count, there.state.tuples.counts().ready], [0, 1]);
+  }
+});
+
+test('T10: a transaction without changes does not wound two writers in turns [15.3]', (t) => {
+  const [here, there] = newPair();
+  const third = newGroup(3);
+  const reads = [checkOf(there), checkOf(there, {}, 'b')];
+  commit(here, 20, part(here, [setting(1)]), part(there, [setting(1)]));
+  commit(third, 30, part(third, [writing(newTuple('mail'))]), part(there, [setting(1, 'b')]));
+  for (const home of [here, third]) send(home, there);
+  there.receive(1, { kind: 'validate', call: 7, space: testSpace, age: 1, reads, waits: false });
+  there.settle();
+  // Each wound arrives before the vote, as it does if a third partition is slower.
+  for (let round = 0; round < 4; round += 1) {
+    for (const { to, message } of there.between.splice(0))
+      if (message.kind !== 'vote') (to === here.partition ? here : third).receiveLeader(message);
+    for (const home of [here, third]) {
+      home.settle();
+      send(home, there);
+    }
+  }
+  t.deepEqual(answers(there), ['7 CONFLICT']);
+  pass(2_000, here, there, third);
+  t.deepEqual([answers(here), answers(third)], [['20 committed'], ['30 committed']]);
+});
