@@ -81,8 +81,8 @@ const acceptance: readonly Mutant[] = [
   one(
     'a take accepts two offers at once',
     offered,
-    'this.#acceptance !== undefined || (best && ',
-    '(best && ',
+    'this.#acceptance !== undefined || isWorse',
+    'isWorse',
   ),
   one(
     'an invisible tuple is handed over',

@@ -335,7 +335,7 @@ test('a sequence number that is used for another request is rejected [4.11]', as
   t.is((await bare.failure(methods.take, other)).reason, 'OPERATION_MISMATCH');
 });
 
-test('a request id does not create a space with the settings of an earlier request', async (t) => {
+test('a request id does not create a space with the settings of an earlier request [4.16]', async (t) => {
   const { bare } = await startHouse(t);
   const { createSpace } = contract.AdminService.methods;
   const request = { name: 'others', requestId: Uint8Array.of(1) };

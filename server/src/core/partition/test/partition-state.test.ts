@@ -67,10 +67,10 @@ function compare(state: PartitionState, model: StateModel): void {
   }
   const outboxMessages = state.outbox.receivers().flatMap((to) => state.outbox.to(to));
   deepStrictEqual(
-    outboxMessages.map(({ number, resolution }) => [number, resolution]),
+    outboxMessages.map(({ number, resolution }) => [number, comparable(resolution)]),
     model.outbox
       .toSorted((a, b) => a.to - b.to || a.number - b.number)
-      .map(({ number, resolution }) => [number, resolution]),
+      .map(({ number, resolution }) => [number, comparable(resolution)]),
   );
   deepStrictEqual(
     state.intents.all().map(({ attempt }) => JSON.stringify(attempt)),
