@@ -1,6 +1,7 @@
 /**
  * Encodes and decodes generated messages, and decides what happens to unknown fields and values.
  */
+import { DecodeError, within } from './problem.ts';
 import { malformed, Reader, Writer } from './wire.ts';
 
 /**
@@ -70,6 +71,13 @@ export function nested<T>(reader: Reader, read: (reader: Reader) => T): T {
   const message = read(reader);
   reader.end = outer;
   return message;
+}
+
+/** Adds the field with this tag to the path of a DecodeError. `names`: the fields of a message by number. */
+export function inField(error: unknown, tag: number, names: Record<number, string>): unknown {
+  const name = names[tag >>> 3];
+  if (name === undefined || !(error instanceof DecodeError)) return error;
+  return within(error, error.problem.field === '' ? name : `${name}.`);
 }
 
 /**

@@ -229,3 +229,26 @@ test('all packages use the same version of protobufjs', (t) => {
   const found = packages.filter((path) => path === 'protobufjs' || path.endsWith('/protobufjs'));
   t.deepEqual(found, ['node_modules/protobufjs']);
 });
+
+test('a decode error names the path of its field', (t) => {
+  const fieldOf = (
+    codec: Codec<unknown, never>,
+    message: object,
+    damage = (hex: string) => hex,
+  ) => {
+    const type = typeOf(codec);
+    const hex = Buffer.from(type.encode(type.fromObject(message)).finish()).toString('hex');
+    const decode = () => codec.decode(Buffer.from(damage(hex), 'hex'), 'reject');
+    return t.throws(decode, { instanceOf: DecodeError }).problem.field;
+  };
+  const { WorkRequest, ReadRequest, NotifyRequest, Call } = contract;
+  const large = '1798000000000000000';
+  t.is(fieldOf(WorkRequest, { reports: [{ id: 1 }, { id: large }] }), 'reports[1].id');
+  t.is(fieldOf(Call, { read: { wait: { seconds: large } } }), 'read.wait.seconds');
+  t.is(fieldOf(NotifyRequest, { kinds: [1, 99] }), 'kinds[1]');
+  const order = { order: { field: 'a' } };
+  const notUtf8 = (hex: string) => hex.replace(/61$/, 'ff');
+  const unknownField = (hex: string) => hex.replace(/0a0161$/, '7a0161');
+  t.is(fieldOf(ReadRequest, order, notUtf8), 'order.field');
+  t.is(fieldOf(ReadRequest, order, unknownField), 'order');
+});
