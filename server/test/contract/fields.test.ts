@@ -288,7 +288,7 @@ testWithSeats(
     const invalid = (its: object) => messageOf(t, 'DEFINITION_INVALID', () => redefine(its));
     t.regex(await invalid({ ...fields, buyer: m.string }), /buyer .* is missing.*nullable/);
     t.regex(await invalid({ ...fields, price: m.string }), /price .* must be string/);
-    t.regex(await invalid({ id: m.int, price: m.int }), /no field at position 3/);
+    t.regex(await invalid({ id: m.int, price: m.int }), /cannot lose fields/);
     t.regex(
       await invalid({ id: m.int, row: m.any, price: m.any }),
       /field 2 .* is price, but this call has row/,
@@ -305,6 +305,32 @@ testWithSeats(
     await messageOf(t, 'FIELD_MISMATCH', () => space.put(Seat({ id: 1, price: 1, state: 'sold' })));
     // An older program must not use other positions.
     await messageOf(t, 'DEFINITION_INVALID', () => redefine({ id: m.int, cost: m.int }, 1));
+  },
+  1,
+);
+
+testWithSeats(
+  'no sequence of definitions gives a position another name, but tuples can move to a new tag [7.15]',
+  async (t, { space }, Seat) => {
+    const Place = await space.define('place', {
+      fields: { id: m.int, state: fields.state, cents: m.int },
+      ...byId,
+    });
+    const rejects = async (tags: Untyped, definition: Untyped) => {
+      const define = () => space.define(tags, { ...definition, version: 9 });
+      t.regex(await messageOf(t, 'DEFINITION_INVALID', define), /cannot lose fields.*a new tag/);
+    };
+    await rejects('seat', { key: 1, unique: true });
+    await space.define('seat', withBuyer);
+    await rejects('seat', { fields, ...byId });
+    while (await space.readIfExists(Seat.where()))
+      await space.transact(async (tx) => {
+        for (const { id, state, price } of await tx.takeMany(Seat.where(), { limit: 25 }))
+          tx.write(Place({ id, state, cents: price }));
+      });
+    t.is(await space.sum(Place.where({ state: 'free' }), 'cents'), 3_220);
+    // The tag is empty now, but a schedule or a step can still have one of its tuples.
+    await rejects('seat', {});
   },
   1,
 );

@@ -83,4 +83,5 @@ test('commands use names, and `define`, `apply` and an export keep the fields', 
   await using to = await connect(other.url);
   t.deepEqual(await to.space('default').definitions(), await from.space('default').definitions());
   t.is(await to.space('default').sum(['seat', m.rest], 2), 8);
+  t.regex(await run('define', 'seat', '--reset'), / 3 +--fields 'id:int,.*null'$/);
 });

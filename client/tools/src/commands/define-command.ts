@@ -49,7 +49,7 @@ Changes only the options that you pass. The change also applies to existing tupl
 It raises the version of the definition, so a program with the old one cannot undo it.
 
 To remove an option, use --no-unique, --no-ordered, --no-fair or --no-priority, a limit of 0, or a weight of 1.
---reset removes all options that you do not pass.
+--reset removes all options that you do not pass, except --fields.
 
 If you name several tags, they share one order and one limit. They must be co-located: see
 \`tuplet space create NAME --together\`.
@@ -88,7 +88,7 @@ export function addDefine(program: Command): void {
     .option('--concurrency-per-key <count>', 'the same for each key', parseCount(0))
     .option('--rate <rate>', 'how many jobs can start within any period, such as 5/s', rate)
     .option('--rate-per-key <rate>', 'the same for each key', rate)
-    .option('--reset', 'remove all options that you do not pass')
+    .option('--reset', 'remove all options that you do not pass, except --fields')
     .addHelpText('after', help)
     .action((texts: string[], { key, ...options }: Omit<ClientOptions, 'key'> & Changes) =>
       run(options, (session) => define(session, texts, { ...options, ...defined({ key }) })),
@@ -127,12 +127,16 @@ async function define(session: Session, texts: readonly string[], changes: Chang
 async function change(space: Space, tags: readonly Writable[], changes: Changes): Promise<void> {
   if (tags.length === 0) throw new UsageError('name the tag, as in: tuplet define mail --rate 5/s');
   const all = await space.definitions();
-  const kept = changes.reset ? [] : definitionsWith(all, tags).filter((each) => !isPlain(each));
+  const present = definitionsWith(all, tags);
+  const kept = changes.reset ? [] : present.filter((each) => !isPlain(each));
   if (kept.length > 1)
     throw new UsageError(
       `these tags have different definitions (${kept.map(definitionText).join('; ')}); to replace them with a shared one, add --reset and all its options`,
     );
-  await redefine(space, all, { ...changed(kept[0] ?? {}, changes), tags });
+  await redefine(space, all, {
+    ...changed(kept[0] ?? defined({ fields: present[0]?.fields }), changes),
+    tags,
+  });
 }
 
 function changed(present: Definition, changes: Changes): Definition {

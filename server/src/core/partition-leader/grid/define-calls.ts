@@ -88,6 +88,7 @@ export class DefineCalls {
     const rejection =
       (canChange ? undefined : needsRights) ??
       (newest?.version === definition.version ? differs(newest, definition) : undefined) ??
+      others.map((each) => dropsField(each, definition)).find(Boolean) ??
       leavesTags(others, definition) ??
       needsOnePartition(state, space, definition) ??
       this.#lackOfRoom(space, others, definition);
@@ -109,7 +110,7 @@ export class DefineCalls {
     const bytes = [...staying, definition].reduce((sum, each) => sum + definitionBytes(each), 0);
     if (bytes <= definitionsBytesMax || (isPlain(definition) && replaced.length > 0))
       return undefined;
-    const message = `the ${staying.length + 1} definitions of the space would have ${bytes} bytes in one partition, limit ${definitionsBytesMax}; define unused tags without options, or use a key instead of many tags`;
+    const message = `the ${staying.length + 1} definitions of the space would have ${bytes} bytes in one partition, limit ${definitionsBytesMax}; define unused tags without options (named fields stay until their space is dropped), or use a key instead of many tags`;
     return { reason: 'DEFINITION_INVALID', message };
   }
 
@@ -159,6 +160,9 @@ function differs(present: Definition, wanted: Definition): RequestRejection {
   return { reason: 'DEFINITION_DIFFERS', message };
 }
 
+const newTagAdvice =
+  'To move, rename or remove a field, define a new tag and move the tuples to it';
+
 /** Whatever the versions, programs with these two definitions would read and write each other's fields. */
 function movesField(present: Definition, wanted: Definition): RequestRejection | undefined {
   const at = present.fields.findIndex(
@@ -166,7 +170,18 @@ function movesField(present: Definition, wanted: Definition): RequestRejection |
   );
   if (at < 0) return undefined;
   const [its, other] = [present, wanted].map(({ fields }) => fields[at]?.name);
-  const message = `field ${at + 1} of ${tagsText(present)} is ${its}, but this call has ${other}; add new fields at the end. To move or rename one, stop all programs, and first define the tag without fields, with version ${present.version + 1}`;
+  const message = `field ${at + 1} of ${tagsText(present)} is ${its}, but this call has ${other}; add new fields at the end. ${newTagAdvice}`;
+  return { reason: 'DEFINITION_INVALID', message };
+}
+
+/**
+ * A later definition could give the position another name. An empty tag is no exception: schedules, steps, events
+ * and the history also keep its tuples.
+ */
+function dropsField(present: Definition, wanted: Definition): RequestRejection | undefined {
+  const dropped = present.fields.slice(wanted.fields.length).map(({ name }) => name);
+  if (dropped.length === 0) return undefined;
+  const message = `${tagsText(present)} cannot lose fields, but this call lacks ${dropped.join(', ')}; repeat all fields, and make unused ones nullable. ${newTagAdvice}`;
   return { reason: 'DEFINITION_INVALID', message };
 }
 
