@@ -41,7 +41,7 @@ test('imported tuples are exported as they were, whatever the partitions', async
   await client.space('default').write(['kinds', ...kinds, ...nested, ...unbounded]);
   const file = join(temporaryFolder(t), 'all.ndjson');
   await succeeds(t, 'export', file, '-s', from);
-  t.is(readFileSync(file, 'utf8').split('\n').length, 3 + 1 + 701 + 1);
+  t.is(readFileSync(file, 'utf8').split('\n').length, 2 + 3 + 1 + 701 + 1);
   await succeeds(t, 'import', file, '-s', to);
   const again = `${file}-again`;
   await succeeds(t, 'export', again, '-s', to);
@@ -52,7 +52,11 @@ test('imported tuples are exported as they were, whatever the partitions', async
   await using other = await connect(to);
   t.deepEqual((await other.admin.describeSpace('more')).together, together);
   await succeeds(t, 'export', `${file}-jobs`, 'job,1..3,...', '-s', from);
-  t.is(readFileSync(`${file}-jobs`, 'utf8').split('\n').length, 3 + 1 + 3 + 1);
+  t.is(readFileSync(`${file}-jobs`, 'utf8').split('\n').length, 2 + 3 + 1 + 3 + 1);
+  writeFileSync(again, readFileSync(file, 'utf8').replace(/.*\n$/, ''));
+  const cut = await runCommand(['import', again, '-s', to, '--into', 'default']);
+  t.regex(`${cut.code} ${cut.said}`, /^1 .* is incomplete: the end mark is missing after line 706/);
+  t.is(await other.space('default').count(), 1);
   // An existing file is not overwritten.
   t.is((await runCommand(['export', file, '-s', from])).code, 1);
 });
@@ -111,13 +115,13 @@ test('lines that fail are reported and kept, and can be imported once the cause 
   const url = await startServer(t);
   const file = join(temporaryFolder(t), 'some jobs.ndjson');
   const line = (space: string, n: number): string => JSON.stringify({ space, tuple: ['n', n] });
-  const lines = [line('default', 1), line('absent', 2), line('default', 3), '{'];
+  const lines = [line('default', 1), line('absent', 2), line('default', 3), '{}'];
   writeFileSync(file, `${lines.join('\n')}\n`);
   const stopped = await runCommand(['import', file, '-s', url]);
   t.is(stopped.code, 1);
   t.regex(stopped.out, /2 tuples imported, up to line 4; 2 lines failed, the first is line 2/);
   t.regex(stopped.out, /--after 4/);
-  t.is(readFileSync(`${file}.failed`, 'utf8'), `${lines[1]}\n{\n`);
+  t.is(readFileSync(`${file}.failed`, 'utf8'), `${lines[1]}\n{}\n`);
   const elsewhere = await runCommand(['import', file, '-s', url, '--into', 'absent']);
   const command = `continue with: tuplet import '${file}' -s ${url} --into absent --after 4\n`;
   t.true(elsewhere.out.endsWith(command), elsewhere.out);
@@ -141,7 +145,7 @@ test('an import reports its progress, so that a killed one can be continued', as
   for (const format of ['table', 'json']) {
     const { said } = await runCommand(['import', file, '-s', url, '-o', format]);
     const told = [500, 1_000, 1_200].map((n) => `up to line ${n}: ${n} tuples imported`);
-    t.deepEqual(said, told);
+    t.deepEqual(said.slice(1), told);
   }
 });
 

@@ -129,6 +129,24 @@ test('an import has the definitions of its original, also in another space', asy
   }
 });
 
+test('an import writes nothing if its values would get other names [7.15]', async (t) => {
+  const { from, to, source, target } = await newClusters(t);
+  const [payer, payee] = [m.string, m.string];
+  await source.define('transfer', { fields: { payer, payee } });
+  await source.write(['transfer', 'ann', 'bob']);
+  await target.define('transfer', { fields: { payee, payer } });
+  await t.throwsAsync(imported(t, to, await exported(t, from)), {
+    message: /transfer has the fields payer,payee in .*, but payee,payer in space jobs; nothing/,
+  });
+  t.is(await target.count(), 0);
+  // Two spaces of one file contradict each other.
+  await from.space('default').define('transfer', { fields: { payee, payer } });
+  await t.throwsAsync(imported(t, to, await exported(t, from), { space: 'default' }), {
+    message: /in space default; nothing was imported/,
+  });
+  t.deepEqual(await to.space('default').definitions(), []);
+});
+
 test('an import does not change a definition, and warns if the file has another one', async (t) => {
   const { from, to, source, target } = await newClusters(t);
   await source.define('user', { key: 1, version: 5 });

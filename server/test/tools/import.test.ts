@@ -107,3 +107,18 @@ test('imported schedules have their times, and a paused one stays paused', async
   ]);
   t.truthy(schedules[0]?.next);
 });
+
+test('an export of 1.0.0-rc.1, which has no end mark, imports with a warning', async (t) => {
+  const old = join(repositoryRoot, 'server/test/tools/export-1.0.0-rc.1.ndjson');
+  const { code, out, said } = await runCommand(['import', old, '-s', node.url]);
+  t.deepEqual([code, out], [0, '4 tuples imported\n']);
+  t.regex(said.join('\n'), /has no end mark/);
+  const bank = client.space('bank');
+  const fields = { id: m.int, payer: m.string, payee: m.string };
+  t.like(await bank.definitions(), [{ fields: [{ name: 'id' }, { name: 'payer' }] }]);
+  const Transfer = await bank.define('transfer', { fields, key: 'id', unique: true });
+  t.like(await bank.get(Transfer, 1), { payer: 'ann', payee: 'bob' });
+  t.is(await bank.count(['job', 'dead'], { states: ['dead'] }), 1);
+  t.is(await (await bank.claim(['job', 'begun'])).step('quote', (): number => 0), 17);
+  t.like(await bank.schedules.list(), [{ name: 'nightly', tuple: ['report'] }]);
+});

@@ -14,8 +14,10 @@ import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 import { BackupError } from './backup-error.ts';
 import {
   definitionLine,
+  endLine,
   newLine,
   spaceLines,
+  startLine,
   tupleLine,
   withEffect,
   withJob,
@@ -66,7 +68,7 @@ export async function exportCluster(client: Client, options: ExportOptions): Pro
     const unordered = `${file}.unordered`;
     try {
       await using scratch = await open(unordered, 'w+', fileMode);
-      await out.writeFile(`${spaceLines(spaces).join('\n')}\n`);
+      await out.writeFile(`${[startLine, ...spaceLines(spaces)].join('\n')}\n`);
       return await writeTuples(client, { ...options, map, spaces, out, scratch });
     } finally {
       await rm(unordered, { force: true });
@@ -99,12 +101,14 @@ async function writeTuples(
   /** The tuples that intents would add. */
   const prepared = new Set<number>();
   const { size: start } = await out.stat();
+  let definitionCount = 0;
   const { groups } = await readCluster(client, {
     signal,
     progress,
     onLoss: (what) => onWarning?.(`the export is incomplete: ${what}`),
     restart: async () => {
       await out.truncate(start);
+      definitionCount = 0;
       jobs.clear();
       prepared.clear();
       [waiting, waitingJobs] = [0, new Set()];
@@ -126,7 +130,9 @@ async function writeTuples(
     definition: (item) => definitions.push(item),
     add: () => lines.flush(),
     end: async (read, partitions) => {
-      await out.writeFile(definitionLines(map, spaces, definitions, read));
+      const own = definitionLines(map, spaces, definitions, read);
+      await out.writeFile(own.join(''));
+      definitionCount += own.length;
       // The lines wait for those of all partitions, which can have older tuples, or the outcome of an intent.
       waiting = lines.count;
       waitingJobs = new Set(jobs.keys());
@@ -158,8 +164,10 @@ async function writeTuples(
   };
   const edited = { has: (id: TupleId) => jobs.has(id) || effects.has(id) || prepared.has(id) };
   for (const chunk of lines.inOrder(edited, edit)) await out.writeFile(chunk);
-  await out.writeFile(last.join(''));
-  return tuples + last.length;
+  tuples += last.length;
+  const end = endLine({ spaces: spaces.length, definitions: definitionCount, tuples });
+  await out.writeFile(`${last.join('')}${end}\n`);
+  return tuples;
 }
 
 /** Returns whether a tuple matches an encoded template, if there is one. Throws BackupError. */
@@ -179,8 +187,8 @@ function definitionLines(
   spaces: readonly SpaceRecord[],
   found: readonly SpaceDefinition[],
   { group: partition, family }: GroupRead,
-): string {
-  const lines = spaces.flatMap((space) => {
+): string[] {
+  return spaces.flatMap((space) => {
     const { id, name } = space;
     const own = found.filter((each) => each.space === id).map(({ definition }) => definition);
     // After a split, other partitions have copies, which can be outdated.
@@ -189,5 +197,4 @@ function definitionLines(
       .filter(({ tags }) => layout.partitionsOfTag(tags[0] ?? null)[0] === partition)
       .map((definition) => `${definitionLine(name, definition)}\n`);
   });
-  return lines.join('');
 }

@@ -1,4 +1,4 @@
-/** One line of an export: a space, a definition or a tuple. */
+/** One line of an export: a space, a definition, a tuple, or the mark of its start or end. */
 
 import {
   type Copy,
@@ -30,9 +30,22 @@ export interface ExportedDefinition extends Definition {
 }
 
 export type ExportLine =
+  | { readonly kind: 'mark' }
   | { readonly kind: 'space'; readonly space: string; readonly settings: SpaceSettings }
   | { readonly kind: 'definition'; readonly space: string; readonly definition: ExportedDefinition }
   | { readonly kind: 'tuple'; readonly space: string; readonly copy: Copy };
+
+/** How many lines of each kind an export has. */
+export type Counts = Record<'spaces' | 'definitions' | 'tuples', number>;
+
+export const exportFormat = 1;
+
+/** The first line. It promises an end mark. */
+export const startLine: string = lineOf({ export: exportFormat });
+
+export function endLine(counts: Counts): string {
+  return lineOf({ end: counts });
+}
 
 /** The lines of spaces. A space that was created like another one comes after it. */
 export function spaceLines(spaces: ClusterMapState['spaces']): string[] {
@@ -193,6 +206,7 @@ function lineOf(content: object): string {
  */
 export function parseLine(text: string): ExportLine {
   const { space, tuple, definition, ...others } = Object(JSON.parse(text));
+  if ('export' in others || 'end' in others) return { kind: 'mark' };
   if (typeof space !== 'string') throw new TypeError('space is missing');
   if (definition !== undefined)
     return { kind: 'definition', space, definition: parseDefinition(definition) };

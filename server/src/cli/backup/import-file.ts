@@ -2,13 +2,21 @@
  * Imports the lines of an export into a cluster and tracks the result of each line. For the line
  * format, see `export-line.ts`.
  */
-import { createReadStream, existsSync } from 'node:fs';
-import { rm, writeFile } from 'node:fs/promises';
-import { type Client, type Copy, type Space, Timestamp, TupletError } from '@tuplet/client';
+import { existsSync } from 'node:fs';
+import { type FileHandle, rm, writeFile } from 'node:fs/promises';
+import {
+  type Client,
+  type Copy,
+  type Space,
+  type TagDefinition,
+  Timestamp,
+  TupletError,
+} from '@tuplet/client';
 import { eventTag, scheduleTag } from '@tuplet/proto';
 import { definitionsWith, definitionText, isInForce } from '@tuplet/tools/definitions';
 import { fileMode } from '../../node/system/make-folders.ts';
 import { BackupError } from './backup-error.ts';
+import { checkExport, linesOf, openExport } from './check-export.ts';
 import { type ExportedDefinition, parseLine } from './export-line.ts';
 
 /** Maximum number of lines sent at the same time. */
@@ -42,6 +50,8 @@ export interface ImportOptions {
   readonly signal: AbortSignal;
   /** Called after each complete batch. */
   readonly onProgress: (done: Imported) => void;
+  /** Called now and then while the file is checked. */
+  readonly progress?: () => void;
   readonly onWarning?: (message: string) => void;
 }
 
@@ -79,11 +89,19 @@ type PlacedCopy = readonly [place: number, copy: Copy];
 
 /**
  * Imports the file until its end, or until a batch has failed lines. Rejects if the file cannot be
- * read.
+ * read, and with BackupError if it is incomplete or has other names for fields.
  */
 export async function importFile(client: Client, options: ImportOptions): Promise<Imported> {
+  const { file, progress, onWarning } = options;
+  await using input = await openExport(file, progress);
+  const { isMarked, definitionLines } = await checkExport(file, input, progress);
+  await checkFieldNames(client, definitionLines, options);
+  if (!isMarked)
+    onWarning?.(
+      `${file} has no end mark, so the import cannot tell whether it is incomplete; compare the number of tuples with its source`,
+    );
   let done: Imported = { line: options.after, tuples: 0, ended: 0, events: 0, interrupted: false };
-  for await (const batch of batchesOf(options)) {
+  for await (const batch of batchesOf(input, options)) {
     if (options.signal.aborted) return { ...done, interrupted: true };
     const fates = await importBatch(client, batch, options);
     const count = (fate: Fate): number => fates.filter((each) => each === fate).length;
@@ -101,11 +119,46 @@ export async function importFile(client: Client, options: ImportOptions): Promis
   return done;
 }
 
-async function* batchesOf({ file, after }: ImportOptions): AsyncGenerator<readonly Line[]> {
+/** Tuples are positional, so under other names their values would become those of other fields (semantics 7.15). */
+async function checkFieldNames(
+  client: Client,
+  definitionLines: readonly string[],
+  { file, space: into, progress }: ImportOptions,
+): Promise<void> {
+  /** What each space has, and what earlier lines give it. */
+  const known = new Map<string, readonly TagDefinition[]>();
+  for (const line of definitionLines.map(parseLine)) {
+    if (line.kind !== 'definition' || line.definition.fields === undefined) continue;
+    const { tags, fields } = line.definition;
+    const space = into ?? line.space;
+    const all = known.get(space) ?? (await definitionsIn(client.space(space)));
+    progress?.();
+    for (const { fields: present = [] } of definitionsWith(all, tags))
+      if (present.some(({ name }, at) => name !== (fields[at]?.name ?? name))) {
+        const [its, other] = [fields, present].map((each) => each.map(({ name }) => name).join());
+        throw new BackupError(
+          `tag ${tags.join()} has the fields ${its} in ${file}, but ${other} in space ${space}; nothing was imported; import it into a new space`,
+        );
+      }
+    known.set(space, [...all, { tags, fields, version: 0 } as TagDefinition]);
+  }
+}
+
+function definitionsIn(space: Space): Promise<readonly TagDefinition[]> {
+  return space.definitions({ timeoutMs }).catch((error: unknown) => {
+    if (TupletError.from(error).reason === 'SPACE_NOT_FOUND') return [];
+    throw error;
+  });
+}
+
+async function* batchesOf(
+  input: FileHandle,
+  { file, after }: ImportOptions,
+): AsyncGenerator<readonly Line[]> {
   let batch: Line[] = [];
   let size = 0;
   let number = 0;
-  for await (const text of linesOf(file)) {
+  for await (const text of linesOf(input)) {
     number += 1;
     if (number <= after || text.trim() === '') continue;
     if (batch.length > 0 && (batch.length >= batchLinesMax || size + text.length > batchTextMax)) {
@@ -120,23 +173,6 @@ async function* batchesOf({ file, after }: ImportOptions): AsyncGenerator<readon
   if (number < after) throw new BackupError(`${file} has ${number} lines, fewer than ${after}`);
 }
 
-/**
- * Reads the lines of a text file. Only `\n` ends a line. `readline` would also split at `\r` and,
- * in some versions of Node.js, at U+2028 and U+2029, which can occur inside JSON.
- */
-async function* linesOf(file: string): AsyncGenerator<string> {
-  let line = '';
-  for await (const chunk of createReadStream(file, 'utf8')) {
-    const [end = '', ...more] = String(chunk).split('\n');
-    line += end;
-    for (const next of more) {
-      yield line;
-      line = next;
-    }
-  }
-  if (line !== '') yield line;
-}
-
 /** Imports one batch. The tuples of each space are written together, so that they keep their order. */
 async function importBatch(
   client: Client,
@@ -148,6 +184,7 @@ async function importBatch(
   for (const [at, { text }] of batch.entries()) {
     try {
       const line = parseLine(text);
+      if (line.kind === 'mark') continue;
       const space = options.space ?? line.space;
       if (line.kind === 'space') {
         const settings = { ...line.settings, ifNotExists: true };

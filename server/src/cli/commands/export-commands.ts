@@ -39,7 +39,8 @@ function addExport(program: Command): void {
     .addHelpText(
       'after',
       `
-The file starts with the spaces. The definitions and tuples of each partition follow, the oldest first. Values
+The first and the last line are marks, by which an import recognizes a cut file. Between them are the spaces, and
+then the definitions and tuples of each partition, the oldest first. Values
 that JSON lacks are objects: {"$int": …}, {"$float": …}, {"$bytes": …}, {"$timestamp": …}. An import assigns
 new ids and revisions; \`tuplet backup\` keeps them. The name of the file ends in .part until the export is complete. If
 the command was killed, delete its .part file before you start another.
@@ -79,7 +80,9 @@ function addImport(program: Command): void {
     .addHelpText(
       'after',
       `
-Requires admin rights. Missing spaces and definitions are created, and expired tuples are skipped. A tag that has a
+Requires admin rights. An incomplete file imports nothing.
+
+Missing spaces and definitions are created, and expired tuples are skipped. A tag that has a
 definition keeps it. If its key is unique, a tuple replaces the one with the same key.
 
 If any lines fail, the import stops and saves them to a .failed file next to the input. To keep the tuples in order,
@@ -98,6 +101,7 @@ ${examples('import all.ndjson', 'import jobs.ndjson --into copy', 'import all.nd
           space: options.into,
           after: options.after,
           signal: session.signal,
+          progress: session.progress,
           onWarning: say,
           // Print this even with `-o json`. If the process is killed, the user needs the line
           // number to continue.

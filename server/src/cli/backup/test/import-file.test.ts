@@ -1,5 +1,7 @@
 /** What an import does with each line, for every answer of the cluster. */
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
@@ -101,6 +103,52 @@ test('each run writes its failed lines to its own file, or names them if it cann
   const done = await importFile(client, optionsOf(long));
   t.deepEqual([done.line, done.tuples], [4, 2]);
   t.like(done.failure, { ...failure, kept: { file: undefined, numbers: [2, 4] } });
+});
+
+const start = '{"export":1}\n';
+const whole = `${start}{"space":"a"}\n${numbered(3)}{"end":{"spaces":1,"definitions":0,"tuples":3}}\n`;
+
+test('an incomplete export imports nothing', async (t) => {
+  const client = clientOf(async () => t.fail('a tuple was written'));
+  const lines = whole.split(/(?<=\n)/);
+  const incomplete = [
+    ...Array.from({ length: whole.length - 1 }, (_, length) => whole.slice(0, length)),
+    ...lines.map((_, at) => lines.toSpliced(at, 1).join('')),
+    whole.replace('[2]', '\0\0\0'),
+    `${start}${numbered(1)}${whole}`,
+    `${whole}${start}`,
+    // Without marks, only a cut inside a line shows.
+    numbered(3).slice(0, -5),
+  ];
+  for (const text of incomplete)
+    await t.throwsAsync(importFile(client, optionsOf(fileOf(t, text), { space: 'a' })), {
+      message: /all.ndjson is incomplete.*; nothing was imported; /,
+    });
+});
+
+test('an import warns only of lines outside the marks', async (t) => {
+  const client = clientOf(async () => undefined);
+  const texts = [whole, whole + whole, numbered(3), whole + numbered(1)];
+  const results = [];
+  for (const text of texts) {
+    const warnings: string[] = [];
+    const options = { space: 'a', onWarning: (warning: string) => warnings.push(warning) };
+    const { tuples } = await importFile(client, optionsOf(fileOf(t, text), options));
+    results.push(`${tuples} ${/has no end mark/.test(warnings.join())}`);
+  }
+  t.deepEqual(results, ['3 false', '6 false', '3 true', '4 true']);
+});
+
+test('a pipe is checked like a file', async (t) => {
+  const written: unknown[] = [];
+  const client = clientOf(async ([number]) => void written.push(number));
+  const pipe = `${fileOf(t, '')}.pipe`;
+  execFileSync('mkfifo', [pipe]);
+  const send = (text: string) =>
+    Promise.all([writeFile(pipe, text), importFile(client, optionsOf(pipe, { space: 'a' }))]);
+  await t.throwsAsync(send(`${start}${numbered(3)}`), { message: /the end mark is missing/ });
+  await send(whole);
+  t.deepEqual(written, [1, 2, 3]);
 });
 
 test('a line that cannot be parsed is reported as failed', async (t) => {
