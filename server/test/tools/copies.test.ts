@@ -147,6 +147,25 @@ test('an import writes nothing if its values would get other names [7.15]', asyn
   t.deepEqual(await to.space('default').definitions(), []);
 });
 
+test('a second import writes nothing if it would double tuples, unless it names a line', async (t) => {
+  const { from, to, source, target } = await newClusters(t);
+  await source.define('user', { key: 1, unique: true });
+  await source.put(['user', 1]);
+  await source.schedules.set('yearly', '0 0 1 1 *', ['report']);
+  const users = await exported(t, from);
+  await source.write(['mail', [1, { to: 'ann' }]]);
+  await target.write(['mail', [1, { to: 'ann' }]]);
+  const all = await exported(t, from);
+  for (const file of [users, users, all]) await imported(t, to, file, { after: undefined });
+  for (const client of [from, to])
+    await t.throwsAsync(imported(t, client, all, { after: undefined }), {
+      message: /space jobs already has tuples of .*nothing was imported.*--after 0/,
+    });
+  t.is(await target.count(['mail', m.rest]), 2);
+  await imported(t, to, all, { after: 0 });
+  t.is(await target.count(['mail', m.rest]), 3);
+});
+
 test('an import does not change a definition, and warns if the file has another one', async (t) => {
   const { from, to, source, target } = await newClusters(t);
   await source.define('user', { key: 1, version: 5 });

@@ -9,11 +9,15 @@ import { BackupError } from './backup-error.ts';
 import { type Counts, exportFormat } from './export-line.ts';
 
 const chunkBytes = 65_536;
+/** Each costs a search in the target space. */
+const lastLinesMax = 32;
 
 export interface CheckedExport {
   /** False if some lines are not between a start mark and an end mark, so that nothing shows a cut. */
   readonly isMarked: boolean;
   readonly definitionLines: readonly string[];
+  /** The line of the last tuple of some tags. Workers take it last. */
+  readonly lastLines: readonly string[];
 }
 
 /** Opens a file so that it can be read twice. A pipe is first copied to a temporary file without a name. */
@@ -68,6 +72,7 @@ export async function checkExport(
   const refusal = (problem: string, advice = 'copy or export it again'): BackupError =>
     new BackupError(`${file} ${problem}; nothing was imported; ${advice}`);
   const definitionLines: string[] = [];
+  const lastLines = new Map<string, string>();
   /** The lines since the start mark. Undefined outside the marks. */
   let counts: Counts | undefined;
   let [number, isMarked, isEmpty] = [0, true, true];
@@ -95,16 +100,23 @@ export async function checkExport(
     } else {
       const kind = 'definition' in line ? 'definitions' : 'tuple' in line ? 'tuples' : 'spaces';
       if (kind === 'definitions') definitionLines.push(text);
+      // Tags that are lists or records count as one.
+      const [first] = Array.isArray(line.tuple) ? line.tuple : [];
+      const tag = `${line.space} ${typeof first === 'object' ? '' : first}`;
+      if (kind === 'tuples' && (lastLines.has(tag) || lastLines.size < lastLinesMax))
+        lastLines.set(tag, text);
       if (counts) counts[kind] += 1;
       else isMarked = false;
     }
   }
   if (isEmpty) throw refusal('is incomplete: it is empty');
   if (counts) throw refusal(`is incomplete: the end mark is missing after line ${number}`);
-  return { isMarked, definitionLines };
+  return { isMarked, definitionLines, lastLines: [...lastLines.values()] };
 }
 
-function parseObject(text: string): { export?: unknown; end?: unknown } | undefined {
+function parseObject(
+  text: string,
+): { export?: unknown; end?: unknown; space?: unknown; tuple?: unknown } | undefined {
   try {
     return Object(JSON.parse(text));
   } catch {

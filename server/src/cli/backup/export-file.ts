@@ -13,6 +13,7 @@ import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 import { BackupError } from './backup-error.ts';
 import {
+  type Counts,
   definitionLine,
   endLine,
   newLine,
@@ -69,7 +70,9 @@ export async function exportCluster(client: Client, options: ExportOptions): Pro
     try {
       await using scratch = await open(unordered, 'w+', fileMode);
       await out.writeFile(`${[startLine, ...spaceLines(spaces)].join('\n')}\n`);
-      return await writeTuples(client, { ...options, map, spaces, out, scratch });
+      const counts = await writeTuples(client, { ...options, map, spaces, out, scratch });
+      await out.writeFile(`${endLine({ spaces: spaces.length, ...counts })}\n`);
+      return counts.tuples;
     } finally {
       await rm(unordered, { force: true });
     }
@@ -86,11 +89,9 @@ interface Writing extends ExportOptions {
 async function writeTuples(
   client: Client,
   { map, spaces, template, out, scratch, signal, progress, onWarning, onGroup }: Writing,
-): Promise<number> {
+): Promise<Omit<Counts, 'spaces'>> {
   const names = new Map<SpaceId, string>(spaces.map(({ id, name }) => [id, name]));
   const isWanted = matcherOf(template);
-  const staysWanted = ({ kind, contents }: Effect): boolean =>
-    kind === 'insert' || !contents || isWanted(contents.bytes);
   const lines = new OrderedLines(scratch);
   const jobs = new Map<number, SnapshotJob>();
   /** Those of the present partition. */
@@ -108,10 +109,9 @@ async function writeTuples(
     onLoss: (what) => onWarning?.(`the export is incomplete: ${what}`),
     restart: async () => {
       await out.truncate(start);
-      definitionCount = 0;
       jobs.clear();
       prepared.clear();
-      [waiting, waitingJobs] = [0, new Set()];
+      [definitionCount, waiting, waitingJobs] = [0, 0, new Set()];
     },
     // A partition can begin again after an error.
     begin: async () => {
@@ -157,17 +157,20 @@ async function writeTuples(
   let tuples = lines.count;
   const edit = (id: number, line: string): string => {
     const [job, effect] = [jobs.get(id), effects.get(id as TupleId)];
-    const isLeftOut = effect ? removesTuple(effect) || !staysWanted(effect) : prepared.has(id);
+    const isLeftOut = effect ? !staysWanted(effect, isWanted) : prepared.has(id);
     if (isLeftOut) tuples -= 1;
     if (isLeftOut) return '';
     return `${effect ? withEffect(line, job, effect) : withJob(line, job)}\n`;
   };
   const edited = { has: (id: TupleId) => jobs.has(id) || effects.has(id) || prepared.has(id) };
   for (const chunk of lines.inOrder(edited, edit)) await out.writeFile(chunk);
-  tuples += last.length;
-  const end = endLine({ spaces: spaces.length, definitions: definitionCount, tuples });
-  await out.writeFile(`${last.join('')}${end}\n`);
-  return tuples;
+  await out.writeFile(last.join(''));
+  return { definitions: definitionCount, tuples: tuples + last.length };
+}
+
+function staysWanted(effect: Effect, isWanted: (bytes: Uint8Array) => boolean): boolean {
+  const { kind, contents } = effect;
+  return !removesTuple(effect) && (kind === 'insert' || !contents || isWanted(contents.bytes));
 }
 
 /** Returns whether a tuple matches an encoded template, if there is one. Throws BackupError. */

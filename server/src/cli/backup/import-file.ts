@@ -8,7 +8,6 @@ import {
   type Client,
   type Copy,
   type Space,
-  type TagDefinition,
   Timestamp,
   TupletError,
 } from '@tuplet/client';
@@ -17,6 +16,7 @@ import { definitionsWith, definitionText, isInForce } from '@tuplet/tools/defini
 import { fileMode } from '../../node/system/make-folders.ts';
 import { BackupError } from './backup-error.ts';
 import { checkExport, linesOf, openExport } from './check-export.ts';
+import { checkFieldNames, checkNotImported } from './check-target.ts';
 import { type ExportedDefinition, parseLine } from './export-line.ts';
 
 /** Maximum number of lines sent at the same time. */
@@ -44,8 +44,8 @@ export interface ImportOptions {
   readonly file: string;
   /** Import all tuples into this space. Undefined: into the spaces named in the file. */
   readonly space: string | undefined;
-  /** Skip the lines up to this number. */
-  readonly after: number;
+  /** Skip the lines up to this number. Undefined: none, and reject a file that was already imported. */
+  readonly after: number | undefined;
   /** Stops the import after the current batch. */
   readonly signal: AbortSignal;
   /** Called after each complete batch. */
@@ -89,18 +89,19 @@ type PlacedCopy = readonly [place: number, copy: Copy];
 
 /**
  * Imports the file until its end, or until a batch has failed lines. Rejects if the file cannot be
- * read, and with BackupError if it is incomplete or has other names for fields.
+ * read, and with BackupError if it is incomplete or does not fit its target.
  */
 export async function importFile(client: Client, options: ImportOptions): Promise<Imported> {
-  const { file, progress, onWarning } = options;
+  const { file, after, progress, onWarning } = options;
   await using input = await openExport(file, progress);
-  const { isMarked, definitionLines } = await checkExport(file, input, progress);
+  const { isMarked, definitionLines, lastLines } = await checkExport(file, input, progress);
   await checkFieldNames(client, definitionLines, options);
+  if (after === undefined) await checkNotImported(client, lastLines, options);
   if (!isMarked)
     onWarning?.(
       `${file} has no end mark, so the import cannot tell whether it is incomplete; compare the number of tuples with its source`,
     );
-  let done: Imported = { line: options.after, tuples: 0, ended: 0, events: 0, interrupted: false };
+  let done: Imported = { line: after ?? 0, tuples: 0, ended: 0, events: 0, interrupted: false };
   for await (const batch of batchesOf(input, options)) {
     if (options.signal.aborted) return { ...done, interrupted: true };
     const fates = await importBatch(client, batch, options);
@@ -119,41 +120,9 @@ export async function importFile(client: Client, options: ImportOptions): Promis
   return done;
 }
 
-/** Tuples are positional, so under other names their values would become those of other fields (semantics 7.15). */
-async function checkFieldNames(
-  client: Client,
-  definitionLines: readonly string[],
-  { file, space: into, progress }: ImportOptions,
-): Promise<void> {
-  /** What each space has, and what earlier lines give it. */
-  const known = new Map<string, readonly TagDefinition[]>();
-  for (const line of definitionLines.map(parseLine)) {
-    if (line.kind !== 'definition' || line.definition.fields === undefined) continue;
-    const { tags, fields } = line.definition;
-    const space = into ?? line.space;
-    const all = known.get(space) ?? (await definitionsIn(client.space(space)));
-    progress?.();
-    for (const { fields: present = [] } of definitionsWith(all, tags))
-      if (present.some(({ name }, at) => name !== (fields[at]?.name ?? name))) {
-        const [its, other] = [fields, present].map((each) => each.map(({ name }) => name).join());
-        throw new BackupError(
-          `tag ${tags.join()} has the fields ${its} in ${file}, but ${other} in space ${space}; nothing was imported; import it into a new space`,
-        );
-      }
-    known.set(space, [...all, { tags, fields, version: 0 } as TagDefinition]);
-  }
-}
-
-function definitionsIn(space: Space): Promise<readonly TagDefinition[]> {
-  return space.definitions({ timeoutMs }).catch((error: unknown) => {
-    if (TupletError.from(error).reason === 'SPACE_NOT_FOUND') return [];
-    throw error;
-  });
-}
-
 async function* batchesOf(
   input: FileHandle,
-  { file, after }: ImportOptions,
+  { file, after = 0 }: ImportOptions,
 ): AsyncGenerator<readonly Line[]> {
   let batch: Line[] = [];
   let size = 0;

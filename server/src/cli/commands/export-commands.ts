@@ -22,7 +22,7 @@ interface Only {
 
 interface ImportCommandOptions extends ClientOptions {
   readonly into?: string;
-  readonly after: number;
+  readonly after?: number;
 }
 
 export function addExportCommands(program: Command): void {
@@ -76,11 +76,12 @@ function addImport(program: Command): void {
   clientCommand(program, 'import', 'write the tuples of an exported file into a cluster')
     .argument('<file>', 'written by `tuplet export`')
     .option('--into <space>', 'import all tuples into this existing space')
-    .option('--after <line>', 'continue after this line of the file', parseCount(0), 0)
+    .option('--after <line>', 'continue after this line of the file', parseCount(0))
     .addHelpText(
       'after',
       `
-Requires admin rights. An incomplete file imports nothing.
+Requires admin rights. An incomplete file imports nothing. Nor does one whose tuples are already there, unless you
+pass --after 0.
 
 Missing spaces and definitions are created, and expired tuples are skipped. A tag that has a
 definition keeps it. If its key is unique, a tuple replaces the one with the same key.
