@@ -389,7 +389,7 @@ function staleMap(asked: number, present: number): Failure {
 
 /** Converts an error of a codec into a failure that names the argument. */
 export function rejectedArgument(problem: Problem, field: string): Failure {
-  const at = problem.field === '' ? field : `${field}.${problem.field}`;
+  const at = [field, problem.field].filter((part) => part !== '').join('.');
   return invalid(problem.reason, at, problem.message, problem.limit);
 }
 
