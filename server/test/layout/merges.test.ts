@@ -1,19 +1,20 @@
 /** What programs see while partitions merge, over a real node (semantics 6.17). */
 import { setTimeout as pause } from 'node:timers/promises';
 import { t as m, type Space, templateBytes } from '@tuplet/client';
-import { decodeTuple } from '@tuplet/proto';
+import { decodeTuple, encodeValue } from '@tuplet/proto';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { startNode } from '../../src/lifecycle/node.ts';
 import { startTestNode, type TestNode } from '../../src/testing.ts';
 import {
   advanceUntil,
+  BareSession,
   type House,
   type HouseOptions,
   ifExists,
   startHouse,
 } from '../contract/house.ts';
-import { BareClient } from '../gateway/client.ts';
+import { BareClient, methods } from '../gateway/client.ts';
 import { churned } from './churn.ts';
 
 const isFull = process.env['FULL_LENGTH'] === 'on';
@@ -184,6 +185,34 @@ test('a merge for a definition waits for the receipts of new claims [6.19]', asy
   await space.writeMany(numbers(20).map((key) => ['job', key]));
   await Promise.all(numbers(20).map((key) => space.claim(['job', key])));
   await space.define('job', { key: 1, split: false, version: 2 });
+  t.is(await partitionCount(), 1);
+});
+
+test('a definition that needs a merge can be retried while the tag is only busy [6.19]', async (t) => {
+  const { space, bare, split, partitionCount } = await start(t);
+  await space.define('job', { key: 1 });
+  await split('job');
+  await space.writeMany(numbers(20).map((key) => ['job', key]));
+  // This client sends no receipt until it closes its session.
+  const session = await BareSession.open(bare);
+  const template = templateBytes(['job', m.int]);
+  await bare.call(methods.take, {
+    space: 'jobs',
+    template,
+    limit: 20,
+    operation: session.operation(1),
+  });
+  const definition = {
+    tags: [encodeValue('job')],
+    keyFields: ['1'],
+    forbidsSplit: true,
+    version: 2,
+  };
+  const failure = await bare.failure(methods.define, { space: 'jobs', definition });
+  t.is(failure.reason, 'MOVE_IN_PROGRESS');
+  const defined = space.define('job', { key: 1, split: false, version: 2 });
+  await bare.call(methods.closeSession, { sessionId: session.id });
+  await defined;
   t.is(await partitionCount(), 1);
 });
 

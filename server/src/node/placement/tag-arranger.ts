@@ -5,7 +5,7 @@ import type { PartitionId } from '../../base/ids.ts';
 import { spreadPrefix } from '../../core/cluster/plan-merges.ts';
 import type { MapCommand, Split } from '../../schema/gen/map.ts';
 import type { PeerTransport } from '../peers/peer-transport.ts';
-import type { Arranger } from '../router/kinds/arrange-call.ts';
+import type { Arranged, Arranger } from '../router/kinds/arrange-call.ts';
 import type { Partitions } from '../router/router.ts';
 import { RoutedSpace } from '../router/routing.ts';
 
@@ -20,7 +20,7 @@ const retryMs = 300;
 
 interface TagArrangerOptions {
   readonly partitions: Pick<Partitions, 'map' | 'onMapChange' | 'checkMap'>;
-  readonly peerTransport: Pick<PeerTransport, 'planSplit' | 'change' | 'directory'>;
+  readonly peerTransport: Pick<PeerTransport, 'planSplit' | 'change' | 'directory' | 'statusOf'>;
   /** Whether a split or a merge is running. */
   readonly isChanging: () => boolean;
   readonly spreadsKeys: boolean;
@@ -41,28 +41,44 @@ export class TagArranger implements Arranger {
 
   async arrange(
     ...[{ record }, tag, wanted, signal]: Parameters<Arranger['arrange']>
-  ): Promise<boolean> {
+  ): Promise<Arranged> {
     const { partitions, peerTransport, pause, onMerge } = this.#options;
     for (let failures = 0; failures < failuresMax; ) {
       await this.#settled(signal);
       const space = new RoutedSpace(record, partitions.map);
       const holders = space.partitionsOfTag(tag);
       if (wanted === 'whole' ? holders.length === 1 : holders.length >= spreadPartitions)
-        return true;
+        return 'done';
       const command =
         wanted === 'whole' ? nextMerge(space, tag) : await this.#nextSplit(space, tag, signal);
-      if (command === undefined || signal.aborted) return false;
-      if (command.kind === 'begin-merge')
+      if (command === undefined || signal.aborted) return 'busy';
+      if (command.kind === 'begin-merge') {
+        if (await this.#isLarge(command.child)) return 'too-large';
         onMerge(
           `merging partition ${command.child}: tag ${valueText(tag)} of space ${record.name} gets a new definition`,
         );
+      }
       await new Promise((resolve) => peerTransport.change(command, resolve));
       await this.#settled(signal);
       if (partitions.map.lineage.layout !== space.lineage.layout) continue;
       failures += 1;
       await pause(retryMs);
     }
-    return false;
+    return 'busy';
+  }
+
+  /** False if the leader of the partition does not answer. */
+  #isLarge(partition: PartitionId): Promise<boolean> {
+    const { peerTransport } = this.#options;
+    const leader = peerTransport.directory.leaderOf(partition);
+    return new Promise((resolve) => {
+      if (leader === undefined) return resolve(false);
+      peerTransport.statusOf(leader.node, (status) => {
+        const load = status?.groups.find(({ group }) => group === partition);
+        // A leader reports no size before it serves.
+        resolve(load?.bytes !== undefined && load.isSmall !== true);
+      });
+    });
   }
 
   async #nextSplit(

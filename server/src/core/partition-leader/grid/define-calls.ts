@@ -215,7 +215,7 @@ function needsOnePartition(
     definition.forbidsSplit === true && 'get split: false',
   ].find((text) => text !== false);
   if (broken === undefined) return undefined;
-  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} have split, and cannot ${broken} ${notMerged}; a merge needs a moment without new takes, and at most 4,096 tuples and 2 MiB in each partition; pause the workers and retry, or use a new tag`;
+  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} have split, and cannot ${broken} ${notMerged}; a merge needs at most 4,096 tuples and 2 MiB in each partition; retry when the tag is smaller, or use a new tag`;
   return { reason: 'DEFINITION_INVALID', message };
 }
 

@@ -2,24 +2,34 @@
 import type { Value } from '@tuplet/proto';
 import type { CallId } from '../../../base/ids.ts';
 import type { Call, CallPorts } from '../call.ts';
-import type { Failure } from '../failure.ts';
-import type { ArrangeRequest } from '../request.ts';
+import type { Answer, ArrangeRequest } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
+
+/** `busy`: the attempts have failed, but a later one can succeed. */
+export type Arranged = 'done' | 'busy' | 'too-large';
 
 /** Changes the layout of tags. `TagArranger` implements it. */
 export interface Arranger {
   /** Whether each tag with a key should be spread as soon as it is defined. */
   readonly spreadsKeys: boolean;
-  /** Resolves with whether the tag has this layout. Begins no other split or merge after the signal. */
+  /** Gives the tag this layout. Begins no other split or merge after the signal. */
   arrange(
     space: RoutedSpace,
     tag: Value,
     layout: ArrangeRequest['layout'],
     signal: AbortSignal,
-  ): Promise<boolean>;
+  ): Promise<Arranged>;
 }
 
-const notArranged: Failure = { reason: 'MOVE_IN_PROGRESS', message: 'the tag has kept its layout' };
+const answers: Readonly<Record<Arranged, Answer>> = {
+  done: { kind: 'nothing' },
+  busy: {
+    reason: 'MOVE_IN_PROGRESS',
+    message:
+      'the tag must merge first, but its partitions are busy; if this lasts, pause its workers and takes',
+  },
+  'too-large': { reason: 'DEFINITION_INVALID', message: 'the tag is too large to merge' },
+};
 
 export function arrangeCall(
   { ports, arranger }: { readonly ports: CallPorts; readonly arranger: Arranger | undefined },
@@ -28,13 +38,13 @@ export function arrangeCall(
   { tag, layout }: ArrangeRequest,
 ): Call {
   const ending = new AbortController();
-  const end = (isDone = false): void => {
+  const end = (result: Arranged = 'busy'): void => {
     ending.abort();
-    ports.answer(number, isDone ? { kind: 'nothing' } : notArranged);
+    ports.answer(number, answers[result]);
   };
   return {
     start: () => {
-      if (arranger === undefined) end();
+      if (arranger === undefined) end('too-large');
       else void arranger.arrange(space, tag, layout, ending.signal).then(end);
     },
     giveUp: end,

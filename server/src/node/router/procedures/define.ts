@@ -9,6 +9,11 @@ import type { RoutedSpace } from '../routing.ts';
 /** The tag can split again before it has its definition. */
 const mergesMax = 8;
 
+const splitsAgain: Answer = {
+  reason: 'MOVE_IN_PROGRESS',
+  message: 'the tag must merge first, but keeps splitting; if this lasts, reduce its load',
+};
+
 /** `spreads`: whether to split the tag afterwards, as a test server does. */
 export function* define({ record }: RoutedSpace, request: DefineRequest, spreads: boolean): Calls {
   const { definition } = request;
@@ -17,12 +22,16 @@ export function* define({ record }: RoutedSpace, request: DefineRequest, spreads
   const step = { ...request, space, isStep: true };
   let answer = yield* perform(step);
   // An error can repeat the caller's tags, so any caller can make it look like one that needs a merge.
-  for (let merges = 0; request.canChange && needsMerge(answer) && merges < mergesMax; merges += 1) {
-    for (const tag of definition.tags)
-      if (isFailure(yield* perform({ kind: 'arrange', space, tag, layout: 'whole' })))
-        return answer;
+  if (!request.canChange && needsMerge(answer)) return answer;
+  for (let merges = 0; needsMerge(answer) && merges < mergesMax; merges += 1) {
+    for (const tag of definition.tags) {
+      const merged = yield* perform({ kind: 'arrange', space, tag, layout: 'whole' });
+      // Clients retry while the partitions are only busy.
+      if (isFailure(merged)) return errorRow(merged.reason).retryable ? merged : answer;
+    }
     answer = yield* perform(step);
   }
+  if (needsMerge(answer)) return splitsAgain;
   // A split restarts the step, which then forgets that some partitions already have the definition.
   if (isFailure(answer) && errorRow(answer.reason).retryable) return partlyDone(answer);
   const [tag = null] = definition.tags;
