@@ -97,9 +97,11 @@ export class ClusterChangeLog {
     this.#cancel();
   }
 
-  /** Groups that were logged as leaderless and still are. */
-  get leaderless(): readonly GroupId[] {
-    const told = [...this.#leaderless].filter(([, { isTold }]) => isTold);
+  /** Groups that were logged as leaderless, still are, and have no reachable majority. */
+  get cutOff(): readonly GroupId[] {
+    const told = [...this.#leaderless].filter(
+      ([group, { isTold }]) => isTold && this.#missing(group) !== undefined,
+    );
     return told.map(([group]) => group).sort(ascending);
   }
 
@@ -255,14 +257,14 @@ export class ClusterChangeLog {
   }
 
   #tellLeaderless(nowMs: number): void {
-    const { log, replicaOf } = this.#options;
+    const { log } = this.#options;
     const cutOff: GroupId[] = [];
     const unreachable = new Set<NodeId>();
     const leaderless: GroupId[] = [];
     for (const [group, known] of this.#leaderless) {
       if (known.isTold || nowMs === known.sinceMs) continue;
       known.isTold = true;
-      const missing = this.#missing(group, replicaOf(group)?.configuration.voters ?? []);
+      const missing = this.#missing(group);
       if (missing === undefined) leaderless.push(group);
       else cutOff.push(group);
       for (const node of missing ?? []) unreachable.add(node);
@@ -298,8 +300,9 @@ export class ClusterChangeLog {
   }
 
   /** The nodes of a group's unreachable voters. Undefined if a majority is reachable. */
-  #missing(group: GroupId, voters: readonly number[]): readonly NodeId[] | undefined {
-    const { log, isReachable } = this.#options;
+  #missing(group: GroupId): readonly NodeId[] | undefined {
+    const { log, isReachable, replicaOf } = this.#options;
+    const voters = replicaOf(group)?.configuration.voters ?? [];
     const missing = voters
       .map((voter) => log.nodeOf(group, voter))
       .filter((node) => node !== undefined)

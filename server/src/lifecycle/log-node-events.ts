@@ -216,7 +216,8 @@ export class NodeLog {
       case 'loss':
         return event.message;
       case 'change-failed':
-        return `partition ${event.partition} has not ${event.change === 'split' ? 'split' : 'merged'}: ${event.why}`;
+        // It speaks of one attempt, because a summary can repeat it after a later one has succeeded.
+        return `an attempt to ${event.change === 'split' ? 'split' : 'merge'} partition ${event.partition} failed: ${event.why}`;
       case 'snapshot-cut': {
         const { group, index, bytes, tookMs } = event;
         const took = `${Math.round(tookMs)} ms`;

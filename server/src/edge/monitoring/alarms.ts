@@ -63,8 +63,8 @@ export interface CertificateNotice {
 
 /** The measurements that alarms are based on. */
 export interface NodeCondition {
-  /** Groups with a replica on this node that have had no leader for some time. */
-  readonly leaderless: readonly GroupId[];
+  /** Groups with a replica on this node that have had no leader for some time, and no reachable majority. */
+  readonly cutOff: readonly GroupId[];
   /** Partitions whose replica on this node has stopped, because an entry has failed. */
   readonly stopped: readonly GroupId[];
   /** For each partition that this node leads: how long its oldest intent has lasted, in ms. */
@@ -125,8 +125,7 @@ interface AlarmRow {
 
 const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
   QUORUM_LOST: {
-    poll: ({ leaderless }) =>
-      leaderless.length === 0 ? undefined : `no leader in ${groupsText(leaderless)}`,
+    poll: ({ cutOff }) => (cutOff.length === 0 ? undefined : `no leader in ${groupsText(cutOff)}`),
     fix: 'start the nodes that are down, or repair the network between the nodes',
   },
   PARTITION_STOPPED: {

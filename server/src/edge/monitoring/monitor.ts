@@ -95,7 +95,7 @@ export interface ServingNode {
   readonly oldCopies: () => readonly string[];
   readonly nodeOf: (group: GroupId, replica: number) => NodeId | undefined;
   readonly statusOf: (node: NodeId, answer: (status: NodeStatus | undefined) => void) => void;
-  readonly watch: Pick<NodeCondition, 'leaderless' | 'clockStepMs'>;
+  readonly watch: Pick<NodeCondition, 'cutOff' | 'clockStepMs'>;
   readonly clocks: { readonly mismatch: string | undefined };
 }
 
@@ -347,7 +347,7 @@ export class Monitor {
     this.#loopUse = performance.eventLoopUtilization();
     const states = host.partitions().map(({ state }) => state);
     return {
-      leaderless: watch.leaderless,
+      cutOff: watch.cutOff,
       clockStepMs: watch.clockStepMs,
       clockMismatch: clocks.mismatch,
       oldCopies: oldCopies(),

@@ -127,6 +127,9 @@ test('partitions that elect no leader despite a majority are logged', (t) => {
   t.deepEqual(bench.pass(5), [
     'no leader in partitions 1, 4, although a majority of the replicas is reachable; if this lasts, check the logs of their nodes',
   ]);
+  t.deepEqual(bench.watch.cutOff, []);
+  for (const node of [2, 3]) bench.reachable.delete(node);
+  t.deepEqual(bench.watch.cutOff, [1, 4]);
   bench.all({ lead: 2, term: 2 });
   t.deepEqual(bench.pass(1), ['found a leader for partitions 1, 4 after 5.0 s']);
 });

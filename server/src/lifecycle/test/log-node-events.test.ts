@@ -1,6 +1,6 @@
 import test from 'ava';
 import { pino } from 'pino';
-import type { NodeId } from '../../base/ids.ts';
+import type { NodeId, PartitionId } from '../../base/ids.ts';
 import { NodeLog } from '../log-node-events.ts';
 
 const peer = 2 as NodeId;
@@ -92,5 +92,18 @@ test('each alarm is logged by name when it starts and ends', (t) => {
   t.deepEqual(said, [
     [40, 'alarm QUORUM_LOST: no connection; repair the network'],
     [30, 'alarm QUORUM_LOST is over'],
+  ]);
+});
+
+test('the summary of failed merges is still true after a later attempt has succeeded', (t) => {
+  const { log, said, time } = start();
+  const partition = 2 as PartitionId;
+  for (let attempt = 0; attempt < 3; attempt += 1)
+    log.detail({ kind: 'change-failed', change: 'close', partition, why: 'it has grown' });
+  time.nowMs += 60_000;
+  log.flush();
+  t.deepEqual(said.at(-1), [
+    40,
+    'an attempt to merge partition 2 failed: it has grown (60 s ago; 1 more since the last such line)',
   ]);
 });

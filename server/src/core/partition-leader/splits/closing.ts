@@ -17,7 +17,8 @@ const restBytesMax = 1_024 * 1_024;
 export function encodedContents(context: LeaderContext): Uint8Array | string {
   const { state } = context;
   if (!isSmall(state)) return 'it has grown';
-  if (awaitsReceipts(state)) return 'a client has not yet acknowledged a take';
+  if (awaitsReceipts(state))
+    return 'a worker or a take has just got a tuple, and has not yet confirmed it';
   if (hasUnknownSpace(context)) return 'its leader has an outdated cluster map';
   const contents = contentsOf(state, (defined) => isOwn(context, defined));
   const encoded = encodeMessage(writeChildContents, contents);

@@ -7,7 +7,7 @@ import { freeSpaceOf } from '../disk-space.ts';
 const healthy: NodeCondition = {
   helpfulNodes: 1,
   busyShare: 0,
-  leaderless: [],
+  cutOff: [],
   oldCopies: [],
   contradicted: [],
   tainted: [],
@@ -36,7 +36,7 @@ function certificate(hasExpired: boolean, stopsClients: boolean): Partial<NodeCo
 const causes: Readonly<
   Record<Exclude<AlarmKind, 'CANNOT_SPLIT' | 'NO_ROOM'>, Partial<NodeCondition>>
 > = {
-  QUORUM_LOST: { leaderless: [1 as GroupId, 2 as GroupId] },
+  QUORUM_LOST: { cutOff: [1 as GroupId, 2 as GroupId] },
   PARTITION_STOPPED: { stopped: [1 as GroupId] },
   OLD_INTENT: { oldestIntentMs: new Map([[1 as GroupId, 30_000]]) },
   OLD_COPY: { oldCopies: ['node-3'] },
