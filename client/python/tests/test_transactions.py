@@ -34,6 +34,12 @@ async def test_takes_that_run_together_get_different_tuples(space):
     assert sorted(seats) == [("seat", 1), ("seat", 2)]
 
 
+async def test_take_many_without_a_limit_takes_all_matches(space):
+    await space.write_many([("seat", n) for n in range(1_000)])
+    await space.write(("seat", 1_000))
+    assert len(await space.transact(lambda tx: tx.take_many(("seat", int)))) == 1_001
+
+
 async def test_a_wait_ends_although_its_reads_keep_changing(space):
     visit = asyncio.Queue()
 

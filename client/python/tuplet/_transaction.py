@@ -35,6 +35,10 @@ if TYPE_CHECKING:
 
 # The random part of an id decides between transactions that begin in the same millisecond.
 _IDS_PER_MS = 1_024
+# The most tuples that one answer can have.
+_ANSWER_MAX = 1_000
+# The leader plans all earlier takes again for each read, so more would only time out.
+_TAKEN_MAX = 10_000
 # The transaction whose function has called the current code.
 _current: ContextVar[Transaction | None] = ContextVar("transaction", default=None)
 
@@ -96,13 +100,14 @@ class Transaction(Queries):
         template: Sequence[Any],
         *,
         min: int = 0,
-        limit: int = 1_000,
+        limit: int | None = None,
         order_by: Field | None = None,
         descending: bool = False,
     ) -> list[Fields]:
-        """Takes up to `limit` matches. Waits like `retry` until there are `min` of them."""
-        if not 0 <= min <= limit:
-            raise ValueError(f"min must be 0 to {limit}, got {min}")
+        """Takes all matches, or up to `limit`. Waits like `retry` until there are `min` of them."""
+        most = _ANSWER_MAX if limit is None else limit
+        if not 0 <= min <= most:
+            raise ValueError(f"min must be 0 to {most}, got {min}")
         return await self._take(template, min, limit, order_of(template, order_by, descending))
 
     async def retry(self) -> NoReturn:
@@ -164,22 +169,30 @@ class Transaction(Queries):
         self._changes.append(change)
 
     async def _take(
-        self, template: Sequence[Any], least: int, limit: int, order: Any
+        self, template: Sequence[Any], least: int, limit: int | None, order: Any
     ) -> list[Fields]:
         request = {"template": template_of(template), "order": order, "for_take": True}
         taken: list[Fields] = []
         while True:  # An answer can end early, because of its size or a preferred alternative.
-            answer = await self._call("Read", limit=max_of(limit - len(taken)), **request)
+            left = _ANSWER_MAX if limit is None else limit - len(taken)
+            answer = await self._call("Read", limit=max_of(left), **request)
             if answer.found:
                 self._add({"take": answer.check})
             taken += [plain_tuple(each.tuple, template) for each in answer.found]
-            if len(taken) >= least:
+            if len(taken) > _TAKEN_MAX:
+                text = f"more than {_TAKEN_MAX} tuples match"
+                raise TupletError("REQUEST_TOO_LARGE", text, "Pass a limit.")
+            if len(taken) >= least and (limit is not None or not answer.found):
                 return taken
             if not answer.found:
                 self._wait_for(template)
 
     def _wait_for(self, template: Sequence[Any]) -> NoReturn:
-        missing = TupletError("TUPLE_MISSING", f"too few tuples match {template!r}")
+        text = (
+            f"too few tuples are available for {template!r}: they are missing, claimed or delayed, "
+            "or the order or a limit of their definition holds them back"
+        )
+        missing = TupletError("TUPLE_MISSING", text)
         missing.condition = template
         self._discard(missing)
 

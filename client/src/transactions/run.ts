@@ -20,6 +20,7 @@ import {
   timeListChecks,
   type WriteManyOptions,
   type WriteOptions,
+  waitChecks,
 } from '../calls/options.ts';
 import {
   allMatches,
@@ -64,8 +65,12 @@ interface RunOwner {
   interrupt(why: Interruption): void;
 }
 
+/** The leader plans all earlier takes again for each read, so more would only time out. */
+const takenMax = 10_000;
+
 const readManyChecks = { ...orderChecks, limit: manyChecks.limit };
 const takeManyChecks = { ...orderChecks, ...manyChecks };
+const transactOptions = Object.keys(waitChecks);
 
 export class TransactionRun implements Record<keyof Transaction, unknown> {
   readonly checks: Uint8Array[] = [];
@@ -101,7 +106,7 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
 
   read(template: unknown, options?: OrderOptions): Promise<unknown> {
     return this.#read(methods.read, async () => {
-      checkOptions(options, orderChecks);
+      checkOwnOptions(options, orderChecks);
       const [tuple] = await this.#find(template, { ...options, limit: 1 });
       return tuple ?? this.#interrupt({ kind: 'waits', waitsFor: template });
     });
@@ -109,14 +114,14 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
 
   readIfExists(template: unknown, options?: OrderOptions): Promise<unknown> {
     return this.#read(methods.readIfExists, async () => {
-      checkOptions(options, orderChecks);
+      checkOwnOptions(options, orderChecks);
       return (await this.#find(template, { ...options, limit: 1 }))[0];
     });
   }
 
   readMany(template: unknown, options?: Omit<FindOptions, 'min'>): Promise<unknown> {
     return this.#read(methods.readMany, () => {
-      checkOptions(options, readManyChecks);
+      checkOwnOptions(options, readManyChecks);
       return this.#find(template, options);
     });
   }
@@ -142,24 +147,23 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
 
   take(template: unknown, options?: OrderOptions): Promise<unknown> {
     return this.#read(methods.take, async () => {
-      checkOptions(options, orderChecks);
+      checkOwnOptions(options, orderChecks);
       return (await this.#take(template, { ...options, limit: 1, min: 1 }))[0];
     });
   }
 
   takeIfExists(template: unknown, options?: OrderOptions): Promise<unknown> {
     return this.#read(methods.takeIfExists, async () => {
-      checkOptions(options, orderChecks);
+      checkOwnOptions(options, orderChecks);
       return (await this.#take(template, { ...options, limit: 1 }))[0];
     });
   }
 
   takeMany(template: unknown, options?: FindOptions): Promise<unknown> {
     return this.#read(methods.takeMany, () => {
-      checkOptions(options, takeManyChecks);
-      const { limit = manyMax, min } = options ?? {};
-      checkedCount('min', min, [1, limit]);
-      return this.#take(template, { ...options, limit });
+      checkOwnOptions(options, takeManyChecks);
+      checkedCount('min', options?.min, [1, options?.limit ?? manyMax]);
+      return this.#take(template, options ?? {});
     });
   }
 
@@ -207,14 +211,18 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   }
 
   async #take(template: unknown, options: FindOptions): Promise<unknown[]> {
-    const { min = 0, limit = manyMax } = options;
+    const { min = 0, limit } = options;
     const tuples: unknown[] = [];
     // An answer can end early, because of its size or a preferred alternative.
     for (;;) {
-      const taking = this.#find(template, { ...options, limit: limit - tuples.length }, true);
+      const left = limit === undefined ? manyMax : limit - tuples.length;
+      const taking = this.#find(template, { ...options, limit: left }, true);
       this.#lastTake = Promise.allSettled([this.#lastTake, taking]);
       const found = await taking;
-      if (tuples.push(...found) >= min) return tuples;
+      const isEnough = tuples.push(...found) >= min;
+      if (tuples.length > takenMax)
+        throw errorFor('REQUEST_TOO_LARGE', `more than ${takenMax} tuples match; pass a limit`);
+      if (isEnough && (limit !== undefined || found.length === 0)) return tuples;
       if (found.length === 0) return this.#interrupt({ kind: 'waits', waitsFor: template });
     }
   }
@@ -296,7 +304,7 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   ): void {
     try {
       if (!this.isOpen) throw hasEnded();
-      checkOptions(options, checks);
+      checkOwnOptions(options, checks);
       body();
     } catch (error) {
       throw thrown(error, method);
@@ -316,6 +324,19 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
 
 /** The public methods. Errors contain their names. */
 const methods: TransactionRun = TransactionRun.prototype;
+
+/** Like `checkOptions`, but says where the options of the whole transaction belong. */
+function checkOwnOptions<Options extends object>(
+  options: Options | undefined,
+  checks: Checks<Options>,
+): void {
+  for (const field of transactOptions)
+    if (options !== undefined && field in Object(options)) {
+      const message = `${field} belongs to the whole transaction: pass it as in space.transact(run, { ${field} })`;
+      throw errorFor('REQUEST_INVALID', message, { field });
+    }
+  checkOptions(options, checks);
+}
 
 function never(): Promise<never> {
   return new Promise(() => {});

@@ -203,12 +203,32 @@ test('a take of too few tuples waits, and its error names the template after `wa
   const transaction = client.space.transact((tx) => tx.takeMany(seat, { min: 2 }), {
     waitMs: 60_000,
   });
-  const error = await t.throwsAsync<TupletError>(transaction, { message: /waited for 60000 ms/ });
+  const error = await t.throwsAsync<TupletError>(transaction, {
+    message: /waited for 60000 ms, .* or a limit of their definition/,
+  });
   t.is(error.reason, 'TUPLE_MISSING');
   t.is(error.condition, seat);
   t.deepEqual(client.story, ['read', 'read take', 'commit 0 1']);
   const { waitMs = 0 } = client.sent[2] ?? {};
   t.true(waitMs > 0 && waitMs <= 60_000);
+});
+
+test('`takeMany` without a limit continues until no match is left', async (t) => {
+  const client = answering(Array(1_000).fill(['seat', 1]), [['seat', 2]]);
+  t.is((await client.space.transact((tx) => tx.takeMany(seat))).length, 1_001);
+  t.deepEqual(client.story, ['read', 'read take', 'read take take', 'commit take take 0 1 2']);
+  const { space } = answering(...Array(11).fill(Array(1_000).fill(['seat', 1])));
+  await t.throwsAsync(
+    space.transact((tx) => tx.takeMany(seat)),
+    { message: /more than 10000 tuples match; pass a limit/ },
+  );
+});
+
+test('an option of the whole transaction in a call of `tx` says where it belongs', async (t) => {
+  await t.throwsAsync(
+    answering().space.transact((tx) => tx.take(seat, { waitMs: 5 } as never)),
+    { message: /waitMs belongs to the whole transaction: .*transact\(run, { waitMs }\)/ },
+  );
 });
 
 test('`retry` without a read is rejected, because it would wait forever', async (t) => {

@@ -129,7 +129,10 @@ final class Committer {
     var what =
         missing == null
             ? "nothing that it has read has changed"
-            : "too few tuples match " + missing;
+            : "too few tuples are available for "
+                + missing
+                + ": they are missing, claimed or delayed, or the order or a limit of their"
+                + " definition holds them back";
     var text = "the transaction has waited for " + wait.toMillis() + " ms, but " + what;
     throw new TupletException("TUPLE_MISSING", text).about(missing);
   }
