@@ -314,8 +314,13 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   }
 
   /** Resolves only if an earlier attempt has finished the wait. */
-  async #wait(method: Method, name: string, encode: () => WaitInit): Promise<Step> {
+  #wait(method: Method, name: string, encode: () => WaitInit): Promise<Step> {
     this.#checkAlone();
+    const step = this.#runWait(method, name, encode);
+    return this.#link.worker?.track(step) ?? step;
+  }
+
+  async #runWait(method: Method, name: string, encode: () => WaitInit): Promise<Step> {
     const { worker } = this.#link;
     try {
       this.#checkOpen();

@@ -46,7 +46,7 @@ const storing: ReadonlySet<string | undefined> = new Set([
 const ignoredMessage =
   'the handler has ended the claim, so its results are ignored; write them with tx.write in claim.complete';
 const unawaitedMessage =
-  'the handler has returned while a step was running: await each step, and put a time limit inside its function';
+  'the handler has returned while a step was running: await each step, sleep and waitFor, and put a time limit inside its function';
 
 /** How a handler has ended for one job. */
 export type Return = PromiseSettledResult<unknown>;
@@ -134,7 +134,11 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
 
   /** Resolves when the running steps have stored their results, or have failed. */
   async stepsEnded(): Promise<void> {
-    await Promise.allSettled(this.#steps ?? []);
+    await new Promise((resolve) => {
+      // A step that begins to wait never ends.
+      this.leave = () => resolve(undefined);
+      void Promise.allSettled(this.#steps ?? []).then(resolve);
+    });
   }
 
   async whenRoom(call: () => Promise<unknown>): Promise<unknown> {
@@ -153,12 +157,19 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   /** Settles like `work`, or resolves when the job begins to wait. */
   run(work: (job: WorkerJob) => unknown): Promise<unknown> {
     return new Promise<unknown>((resolve, reject) => {
+      let hasLeft = false;
       this.leave = () => {
+        hasLeft = true;
         // The step of a transaction that waits never ends.
         this.#steps?.clear();
         resolve(undefined);
       };
-      Promise.resolve(work(this)).then(resolve, reject);
+      const returned = (result: unknown): void => {
+        // A handler that awaits its wait never returns.
+        if (hasLeft) this.#owner.failed(new Failure(unawaitedMessage), this.claim, true);
+        resolve(result);
+      };
+      Promise.resolve(work(this)).then(returned, reject);
     });
   }
 

@@ -239,6 +239,26 @@ test('a job is dead if its handler does not await a step, and the process contin
     t.regex(metaOf(await isDead(n))?.job?.reasons.join() ?? '', /await each step/);
 });
 
+test('a handler that does not await a wait is reported, whenever it returns [5.32]', async (t) => {
+  const { space } = await startHouse(t);
+  const untilWaiting = async (): Promise<void> => {
+    await space.read(['job', 1], { states: ['delayed'], waitMs: 60_000 });
+    await space.count();
+  };
+  for (const [n, work] of [() => undefined, untilWaiting].entries()) {
+    await space.write(['job', n]);
+    const error = await new Promise((onFailure) => {
+      const handle = (_: unknown, claim: Claim) => {
+        void claim.waitFor('approval', ['approval', n]);
+        return work();
+      };
+      const worker = space.worker(['job', n], handle, { onFailure });
+      t.teardown(() => worker.close());
+    });
+    t.regex(String(error), /await each step, sleep and waitFor/);
+  }
+});
+
 test('parallel steps can store 256 KiB together, and a later one replaces its name [5.20]', async (t) => {
   const { space, bare } = await startHouse(t);
   await space.write(['job', 1]);
