@@ -19,6 +19,7 @@ import {
   checkText,
   type OrderOptions,
   orderChecks,
+  rejectOption,
   timeoutOf,
   unchecked,
 } from '../calls/options.ts';
@@ -267,12 +268,13 @@ export class Admin {
     what: { readonly partition: number } | { readonly space: string; readonly tag: Writable },
     options?: CallOptions,
   ): Promise<contract.SplitPartitionResponse> {
-    const request = () => ({
-      ...('tag' in what
-        ? { space: checkedName(what.space), tag: encodeValue(toStored(what.tag)) }
-        : what),
-      requestId: randomBytes(16),
-    });
+    const request = () => {
+      const requestId = randomBytes(16);
+      if (!('tag' in what)) return { ...what, requestId };
+      if (typeof what.space !== 'string')
+        rejectOption('space', what.space, "the name of the tag's space, such as 'default'");
+      return { space: what.space, tag: encodeValue(toStored(what.tag)), requestId };
+    };
     return await this.#call('splitPartition', request, options);
   }
 

@@ -138,7 +138,7 @@ export class SessionLink implements ClaimLink {
   #endAt(endMs: number): void {
     this.#endMs = endMs;
     clearTimeout(this.#timer);
-    const ms = endMs - performance.now();
+    const ms = Math.max(0, endMs - performance.now());
     if (ms <= timerMsMax && !this.#hasEnded) this.#timer = setTimeout(this.#lose, ms).unref();
   }
 }

@@ -145,6 +145,10 @@ export abstract class Operation<Name extends CallName = CallName> {
   failures = 0;
   /** How many of its attempts were lost with their link. */
   losses = 0;
+  /** When its last attempt failed or was lost. */
+  failedMs = 0;
+  /** The newest version of the cluster map for which it got STALE_MAP. */
+  staleEpoch = 0;
   /** See PacedRequest. */
   breaks = 0;
   /** How many servers were silent when they should have answered it. */

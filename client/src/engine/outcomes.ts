@@ -14,6 +14,8 @@ import { errorOf } from './status.ts';
 
 /** Even an idle client tells the partitions to drop results of this many bytes (thresholds.md). */
 const largeResultBytes = 16_384;
+/** A call can wait for days. Its failures are not in a row if more than this many ms lie between them. */
+const inRowMs = 60_000;
 
 /** A partition stores these errors as the result of a change. So they also hold for its earlier attempts. */
 const storedReasons: ReadonlySet<string> = new Set([
@@ -137,6 +139,13 @@ export class Outcomes {
     const isRetryable = isClosedTake || (error.retryable && reason !== 'TUPLE_BUSY');
     operation.mayHaveActed ||= !error.definite || isClosedTake;
     operation.lastError = error;
+    this.#forgetOldFailures(operation);
+    const { mapEpoch = 0 } = operation.space?.reference ?? {};
+    // Each split or merge makes the map stale again, although the last refresh has worked.
+    if (reason === 'STALE_MAP' && mapEpoch > operation.staleEpoch) {
+      operation.staleEpoch = mapEpoch;
+      operation.failures = 0;
+    }
     operation.failures += 1;
     if (isRetryable) this.#host.warnOfRetries?.(operation.failures, error);
     const retryAtMs = clock.nowMs() + Math.max(retryAfterMs, backOffMs(operation.failures, random));
@@ -149,11 +158,18 @@ export class Outcomes {
     else this.#pause(operation, retryAtMs);
   }
 
+  #forgetOldFailures(operation: Operation): void {
+    const nowMs = this.#host.clock.nowMs();
+    if (nowMs - operation.failedMs > inRowMs) [operation.failures, operation.losses] = [0, 0];
+    operation.failedMs = nowMs;
+  }
+
   /** The link of an operation has broken. */
   lost(operation: Operation, error: TupletError): void {
     if (operation.stage !== 'sent') return;
     operation.stage = 'paused';
     operation.lastError = error;
+    this.#forgetOldFailures(operation);
     operation.losses += 1;
     if (error.retryable) this.#host.warnOfRetries?.(operation.losses, error);
     // Only a definite CONNECTION_LOST proves that the call was never sent.

@@ -10,6 +10,11 @@ import type { EngineClock, EngineRandom } from '../engine/environment.ts';
  */
 export const jumpMs = 1_000;
 
+/** Node.js warns of a delay that is negative or too long. A blocked process can be past a time. */
+export function timerMs(delayMs: number): number {
+  return Math.min(Math.max(0, Math.ceil(delayMs)), timerMsMax);
+}
+
 /**
  * Runs urgent work now, so that its messages are written to the socket together with those of the
  * current event. Other work runs at the end of the turn. That costs two more event-loop waits,
@@ -48,7 +53,7 @@ export function nodeClock(
     },
     after: (delayMs, run) => {
       // Timers can fire too early. Then set them again.
-      const timer = setTimeout(run, Math.min(Math.ceil(delayMs), timerMsMax));
+      const timer = setTimeout(run, timerMs(delayMs));
       return () => clearTimeout(timer);
     },
     soon: (run, isUrgent) => {
@@ -65,7 +70,7 @@ export function unrefClock(clock: EngineClock): EngineClock {
   return {
     ...clock,
     after: (delayMs, run) => {
-      const timer = setTimeout(run, Math.min(Math.ceil(delayMs), timerMsMax)).unref();
+      const timer = setTimeout(run, timerMs(delayMs)).unref();
       return () => clearTimeout(timer);
     },
   };

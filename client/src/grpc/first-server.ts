@@ -17,6 +17,7 @@ const acceptedMs = 3_000;
 const quietMs = 1_000;
 
 const startHint = 'correct the URL, or start the server';
+const othersHint = 'the other servers of the URL have not answered yet';
 const openHint = 'check the path, or start `tuplet serve` or a program that opens the folder';
 /** What fixes the errors that do not end by themselves. */
 const fixes: readonly (readonly [RegExp, string])[] = [
@@ -51,6 +52,7 @@ export function firstServer(
   const over = new AbortController();
   const { signal } = over;
   const hopeless = new Set<string>();
+  const failed = new Set<string>();
   let last: { readonly address: string; readonly reason: string } | undefined;
   const tell = (): void =>
     onWaiting(last?.address ?? addresses[0] ?? '', last?.reason ?? 'no server has answered yet');
@@ -75,7 +77,10 @@ export function firstServer(
         }
         client.hangUp();
         const fix = fixes.find(([pattern]) => pattern.test(why))?.[1];
-        last = { address, reason: `${why}; ${fix ?? (isSocket(address) ? openHint : startHint)}` };
+        // One node of a cluster can be down although the URL is right.
+        const areOthersLeft = failed.add(address).size < new Set(addresses).size;
+        const hint = isSocket(address) ? openHint : startHint;
+        last = { address, reason: `${why}; ${fix ?? (areOthersLeft ? othersHint : hint)}` };
         if (fix === undefined) hopeless.delete(address);
         else if (hopeless.add(address).size === addresses.length) giveUp('no connection');
         addNext();

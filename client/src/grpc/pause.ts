@@ -1,6 +1,6 @@
 import { clearTimeout, setTimeout } from 'node:timers';
-import { timerMsMax } from '@tuplet/proto';
 import { onAbort } from '../calls/on-abort.ts';
+import { timerMs } from './clock.ts';
 
 /** Resolves after `ms` milliseconds (at most 24 days), or at once when the signal aborts. */
 export function pause(ms: number, signal?: AbortSignal): Promise<void> {
@@ -11,7 +11,7 @@ export function pause(ms: number, signal?: AbortSignal): Promise<void> {
       unlisten?.();
       resolve();
     };
-    const timer = setTimeout(done, Math.min(ms, timerMsMax));
+    const timer = setTimeout(done, timerMs(ms));
     const unlisten = signal === undefined ? undefined : onAbort(signal, done);
   });
 }

@@ -546,6 +546,13 @@ test.serial(
   },
 );
 
+test('`splitPartition` says that a tag needs its space', async (t) => {
+  const { client } = await start(t);
+  await t.throwsAsync(client.admin.splitPartition({ tag: 'job' } as never), {
+    message: /space must be the name of the tag's space/,
+  });
+});
+
 test('`connect` rejects at once if another service answers', async (t) => {
   t.timeout(10_000);
   const other = new Server();

@@ -154,6 +154,35 @@ test('a call succeeds although the map changes during each of its pauses', (t) =
   t.is(write.told.kind, 'written');
 });
 
+test('a map that is newer at each retry causes no pause, and no failures in a row', (t) => {
+  const counts = new Set<number>();
+  const world = makeWorld({}, 1, { warnOfRetries: (failures) => counts.add(failures) });
+  const reference = { id: 1, mapEpoch: 1 };
+  const refresh = (done: (error: undefined) => void): void => {
+    reference.mapEpoch += 1;
+    done(undefined);
+  };
+  world.server.instead = (call) =>
+    call.name === 'write' && reference.mapEpoch < 20
+      ? reply(call.callId, 2, status(9, 'STALE_MAP'))
+      : undefined;
+  const write = world.run(inSpace({ ...testSpace, reference, refresh }, writing(['a', 1])));
+  t.is(write.told.kind, 'written');
+  t.deepEqual([...counts], [1]);
+});
+
+test('connections that break minutes apart are no failures in a row', (t) => {
+  const counts: number[] = [];
+  const world = makeWorld({}, 1, { warnOfRetries: (failures) => counts.push(failures) });
+  world.run(asking('read', 'a', { waitMs: 3_600_000, timeoutMs: 3_600_000 }));
+  for (let each = 0; each < 3; each += 1) {
+    world.clock.advance(120_000);
+    for (const connection of world.server.connections) connection.break();
+    world.clock.settle();
+  }
+  t.deepEqual(counts, [1, 1, 1]);
+});
+
 /** A space that is looked up with the first call. `answer` completes the lookup. */
 function unknownSpace() {
   let answers: ((error: TupletError | undefined) => void)[] = [];

@@ -1,5 +1,9 @@
+import { syncBuiltinESMExports } from 'node:module';
+import { mock } from 'node:test';
+import timers from 'node:timers';
 import test from 'ava';
-import { nodeClock } from '../clock.ts';
+import { nodeClock, unrefClock } from '../clock.ts';
+import { pause } from '../pause.ts';
 
 test('urgent work runs after the promises of its event, other work at the end of the turn', async (t) => {
   const clock = nodeClock();
@@ -80,4 +84,17 @@ test('a pause of the process while it reads its clocks does not count as sleep',
   pauseMs = 5_000;
   clock.nowMs();
   t.is(clock.nowMs(), 5_000);
+});
+
+test.serial('a time that has passed gives Node.js no negative delay', (t) => {
+  const { mock: spy } = mock.method(timers, 'setTimeout');
+  syncBuiltinESMExports();
+  for (const clock of [nodeClock(), unrefClock(nodeClock())]) clock.after(-5, () => {})();
+  void pause(-5);
+  spy.restore();
+  syncBuiltinESMExports();
+  t.deepEqual(
+    spy.calls.map((call) => call.arguments[1]),
+    [0, 0, 0],
+  );
 });

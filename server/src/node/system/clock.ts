@@ -65,7 +65,8 @@ export const hostClock: Clock = {
   monotonicMs,
   wallMs: withoutJumps(monotonicMs, () => Date.now()),
   after(delayMs: number, run: () => void): Cancel {
-    const timer = setTimeout(run, delayMs);
+    // Node.js warns of a negative delay, which a blocked process can compute.
+    const timer = setTimeout(run, Math.max(0, delayMs));
     return () => clearTimeout(timer);
   },
   soon: (run) => void setImmediate(run),

@@ -1,4 +1,5 @@
 import { uptime } from 'node:os';
+import { mock } from 'node:test';
 import test from 'ava';
 import { countingSleep, hostClock, withoutJumps } from '../clock.ts';
 
@@ -69,4 +70,11 @@ test('a pause of the process at any reading of a clock moves neither clock', (t)
     }
     t.deepEqual([monotonicMs(), wallMs()], [now, now], `paused at reading ${pausedAt}`);
   }
+});
+
+test.serial('a time that has passed gives Node.js no negative delay', (t) => {
+  const { mock: spy } = mock.method(globalThis, 'setTimeout');
+  hostClock.after(-5, () => {})();
+  spy.restore();
+  t.is(spy.calls[0]?.arguments[1], 0);
 });
