@@ -65,6 +65,13 @@ export class Configuration {
 
   /** Warnings about variables that have no effect, probably because they are misspelled. */
   warnings(): readonly string[] {
+    return this.#unknownVariables().map(
+      ({ name, similar }) =>
+        `ignoring the unknown variable ${name}${similar ? `: did you mean ${similar}?` : ''}`,
+    );
+  }
+
+  #unknownVariables(): readonly UnknownVariable[] {
     const known = [...this.#command.options.map(variableOf), ...otherVariables];
     return unknownVariables(this.#environment, known);
   }
@@ -91,6 +98,13 @@ export class Configuration {
 
   /** Reads all settings that are not defaults. */
   async #read(): Promise<Settings> {
+    const ofOptions = this.#command.options.map(variableOf);
+    // The server would otherwise run with another folder or limit than the operator has chosen.
+    for (const { name, similar = '' } of this.#unknownVariables())
+      if (ofOptions.includes(similar))
+        throw new UsageError(
+          `unknown variable ${name}: did you mean ${similar}? Rename or unset it`,
+        );
     const inEnvironment: Settings = new Map();
     for (const option of this.#command.options) {
       const source = variableOf(option);
@@ -182,22 +196,24 @@ function messageOf(error: unknown): string {
 
 const prefix = 'TUPLET_';
 
-/**
- * Returns a warning for each variable that begins with TUPLET_ and is not `known`. An empty variable
- * counts as unset.
- */
+interface UnknownVariable {
+  readonly name: string;
+  /** The known variable that it probably means. */
+  readonly similar: string | undefined;
+}
+
+/** The variables that begin with TUPLET_ and are not `known`. An empty variable counts as unset. */
 function unknownVariables(
   environment: Readonly<Record<string, string | undefined>>,
   known: readonly string[],
-): readonly string[] {
+): readonly UnknownVariable[] {
   return Object.entries(environment)
     .filter(([name, text = '']) => name.startsWith(prefix) && text !== '')
     .filter(([name, text = '']) => !known.includes(name) && !isOfKubernetes(name, text))
     .map(([name]) => {
       const names = known.map((each) => each.slice(prefix.length));
       const similar = mostSimilar(name.slice(prefix.length), names);
-      const hint = similar === undefined ? '' : `: did you mean ${prefix}${similar}?`;
-      return `ignoring the unknown variable ${name}${hint}`;
+      return { name, similar: similar && prefix + similar };
     });
 }
 

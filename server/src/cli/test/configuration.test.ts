@@ -130,18 +130,22 @@ test('a reload finds the changes in the file', async (t) => {
   t.deepEqual(await changes(), []);
 });
 
-test('a variable that no command knows gives a warning with the nearest name', (t) => {
+test('a variable that resembles an option is an error', async (t) => {
+  for (const name of ['TUPLET_MEMORYBYTES', 'TUPLET_MEMORY'])
+    await t.throwsAsync(serving([], { [name]: '2GB' }).configuration.read(), {
+      message: `unknown variable ${name}: did you mean TUPLET_MEMORY_BYTES? Rename or unset it`,
+    });
+});
+
+test('any other variable that no command knows gives a warning with the nearest name', async (t) => {
   const unknown = {
-    TUPLET_MEMORYBYTES: '2GB',
-    TUPLET_MEMORY: '2GB',
     TUPLET_TOKENFILE: '/token',
     TUPLET_PORT: '7447',
   };
   const known = { TUPLET_LISTEN: 'a:1', TUPLET_TOKEN: 'x', TUPLET_ID: '5', TUPLET_NOTHING: '' };
   const { configuration } = serving([], { ...unknown, ...known, HOME: '/' });
+  await configuration.read();
   t.deepEqual(configuration.warnings(), [
-    'ignoring the unknown variable TUPLET_MEMORYBYTES: did you mean TUPLET_MEMORY_BYTES?',
-    'ignoring the unknown variable TUPLET_MEMORY: did you mean TUPLET_MEMORY_BYTES?',
     'ignoring the unknown variable TUPLET_TOKENFILE: did you mean TUPLET_TOKEN_FILE?',
     'ignoring the unknown variable TUPLET_PORT',
   ]);
