@@ -99,3 +99,16 @@ test('`jobs` also shows tuples that do not fit in one answer', async (t) => {
   t.regex((await jobs(client, space, undefined)).text, /^ready +5 +\d+[smhd]\+$/m);
   t.regex((await jobs(client, space, 'none,...')).text, /^ready +0$/m);
 });
+
+test('`jobs` finds the failures among many delayed tuples, and says what it has not checked', async (t) => {
+  const { client, space } = await startHouse(t);
+  const many = Array.from({ length: 1_000 }, (_, n) => ['job', n]);
+  const failed = async () => (await jobs(client, space, undefined)).text.split('\n\n')[1] ?? '';
+  await space.writeMany(many, { delayMs: 60_000 });
+  for (const name of ['dead', 'last']) await space.write(['job', name]);
+  await (await space.claim(['job', 'dead'])).fail('no disk', { retry: false });
+  await (await space.claim(['job', 'last'])).fail('too slow', { retryInMs: 60_000 });
+  t.regex(await failed(), /^FAILED .*\ndead .* no disk\ndelayed .* too slow$/);
+  for (const tuples of [many, [['job']]]) await space.writeMany(tuples);
+  t.regex(await failed(), /too slow\nof the ready tuples, only the oldest 1000 were checked$/);
+});

@@ -3,6 +3,7 @@ import {
   type Client,
   metaOf,
   type Space,
+  type Template,
   type TupleState,
   TupletError,
   t,
@@ -14,7 +15,7 @@ import { clientCommand, examples, type Session, withClient } from '../client-com
 import { formatAge, parseTime } from '../duration.ts';
 import { UsageError } from '../exit.ts';
 import { failureGroups } from '../jobs/failures.ts';
-import { clientsOf, readSome } from '../jobs/find.ts';
+import { clientsOf, readSome, readSomeWith } from '../jobs/find.ts';
 import { formatTuple } from '../language/format.ts';
 import { templateIn } from '../language/named.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
@@ -28,6 +29,8 @@ interface Summary {
   readonly count: number;
   /** At most 1,000. */
   readonly tuples: readonly Tuple[];
+  /** Whether the state has more tuples than these. */
+  readonly isCut: boolean;
   /** When the oldest of these was written, in Unix ms. Infinity if there is none. */
   readonly oldestMs: number;
 }
@@ -125,12 +128,13 @@ export async function jobs(
   const template = text === undefined ? undefined : await templateIn(space, text);
   const summaries = await Promise.all(
     tupleStates.map(async (state): Promise<Summary> => {
-      const [count, { tuples }] = await Promise.all([
+      const [count, { tuples, isAll }] = await Promise.all([
         space.count(template, { states: [state] }),
         readSome(space, template ?? [t.rest], state),
       ]);
       const times = tuples.flatMap((tuple) => metaOf(tuple)?.writtenAt?.toMilliseconds() ?? []);
-      return { state, count, tuples, oldestMs: Math.min(...times) };
+      const isCut = !isAll && count > tuples.length;
+      return { state, count, tuples, isCut, oldestMs: Math.min(...times) };
     }),
   );
   const since = (tuple: Tuple): number => metaOf(tuple)?.job?.claimedAt?.toMilliseconds() ?? 0;
@@ -142,7 +146,7 @@ export async function jobs(
   const claims = claimed
     .toSorted((one, other) => since(one) - since(other))
     .map((tuple) => ({ tuple, client: names.get(metaOf(tuple)?.job?.session ?? 0) }));
-  const failed = failedOf(summaries, maxErrors > 0);
+  const failed = await failedOf(space, template ?? [t.rest], summaries, maxErrors > 0);
   const states = summaries.map(({ state, count, oldestMs }) => {
     const oldest = Number.isFinite(oldestMs) ? new Date(oldestMs).toISOString() : null;
     return [state, { count, oldest }] as const;
@@ -188,32 +192,39 @@ async function observed(
  * The tuples that have failed and that no worker has now, the dead ones first. `countsCrashes`: false
  * in spaces without a limit for failures, because locks and permits survive any number of crashes.
  */
-function failedOf(
+async function failedOf(
+  space: Space,
+  template: Template,
   summaries: readonly Summary[],
   countsCrashes: boolean,
-): readonly { readonly state: TupleState; readonly tuple: Tuple }[] {
+): Promise<readonly { readonly state: TupleState; readonly tuple: Tuple }[]> {
   const hasFailed = (tuple: Tuple): boolean => {
     const { failures = 0, job } = metaOf(tuple) ?? {};
     const isCrashed = job?.reasons.every((reason) => reason === crashReason) === true;
     return failures > 0 && (countsCrashes || !isCrashed);
   };
-  return (['dead', 'delayed', 'ready'] as const).flatMap((state) =>
-    (summaries.find((each) => each.state === state)?.tuples ?? [])
-      .filter(hasFailed)
-      .map((tuple) => ({ state, tuple })),
-  );
+  const lists = (['dead', 'delayed', 'ready'] as const).map(async (state) => {
+    const summary = summaries.find((each) => each.state === state);
+    // Servers do not search a backlog for failures.
+    const found = summary?.isCut && state !== 'ready'
+      ? await readSomeWith(space, template, { states: [state], failed: true })
+      : summary;
+    return (found?.tuples ?? []).filter(hasFailed).map((tuple) => ({ state, tuple }));
+  });
+  return (await Promise.all(lists)).flat();
 }
 
 function showJobs(
   summaries: readonly Summary[],
   claims: readonly { readonly tuple: Tuple; readonly client: string | undefined }[],
-  failed: ReturnType<typeof failedOf>,
+  failed: Awaited<ReturnType<typeof failedOf>>,
 ): string {
   const ageOf = (ms: number): string => (Number.isFinite(ms) ? formatAge(Date.now() - ms) : '');
-  const counts = summaries.map(({ state, count, tuples, oldestMs }) => {
-    const more = count > tuples.length && tuples.length > 0 ? '+' : '';
-    return [state, String(count), `${ageOf(oldestMs)}${more}`];
-  });
+  const counts = summaries.map(({ state, count, isCut, oldestMs }) => [
+    state,
+    String(count),
+    `${ageOf(oldestMs)}${isCut ? '+' : ''}`,
+  ]);
   const parts = [table(['STATE', 'TUPLES', 'OLDEST'], counts)];
   if (claims.length > 0) {
     const rows = claims.slice(0, listed).map(({ tuple, client }) => {
@@ -228,10 +239,11 @@ function showJobs(
   }
   if (failed.length > 0) {
     const rows = failed.slice(0, listed).map(({ state, tuple }) => [state, ...failureCells(tuple)]);
-    const isCut =
-      failed.length > listed || summaries.some((each) => each.count > each.tuples.length);
-    const more = isCut ? '\nthere can be more failed tuples: use a narrower template' : '';
-    parts.push(table(['FAILED', ...failureHeads], rows) + more);
+    const more =
+      failed.length > listed ? '\nthere are more failed tuples: use a narrower template' : '';
+    const ready = summaries.find(({ state }) => state === 'ready');
+    const note = ready?.isCut ? `\nof the ready tuples, only the oldest ${ready.tuples.length} were checked` : '';
+    parts.push(table(['FAILED', ...failureHeads], rows) + (more || note));
   }
   return parts.join('\n\n');
 }
