@@ -388,3 +388,10 @@ test('top names a slow node, and says whether it can be stopped', (t) => {
     nodes: [{ slow: false, canStop: false }, { slow: false }, { slow: true, canStop: true }],
   });
 });
+
+test('the header has the closed partitions that the nodes count', (t) => {
+  const described = cluster();
+  described.closedGroups = described.groups.slice(15);
+  described.groups = described.groups.slice(0, 15);
+  t.regex(showCluster(described, { all: false }), /14 partitions and 2 closed .*member +16 +16 /s);
+});

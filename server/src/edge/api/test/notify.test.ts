@@ -80,9 +80,9 @@ test('a replacement is sent with both forms if either matches [8.2]', async (t) 
   for (const { stream } of streams) stream.cancel();
 });
 
-test('only the requested kinds of events are sent', async (t) => {
+test('only the requested kinds of events are sent, and once if a kind is repeated', async (t) => {
   const { client } = await start(t);
-  const stream = client.notify({ space, kinds: [EventKind.TAKEN], from: fromNow });
+  const stream = client.notify({ space, kinds: Array(1_000).fill(EventKind.TAKEN), from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
   await client.call(methods.write, { space, items: [{ tuple: tuple('job', 1) }] });
   await client.call(methods.take, { space, template: template('job', any), wait: ifExists });
