@@ -206,9 +206,10 @@ async function failedOf(
   const lists = (['dead', 'delayed', 'ready'] as const).map(async (state) => {
     const summary = summaries.find((each) => each.state === state);
     // Servers do not search a backlog for failures.
-    const found = summary?.isCut && state !== 'ready'
-      ? await readSomeWith(space, template, { states: [state], failed: true })
-      : summary;
+    const found =
+      summary?.isCut && state !== 'ready'
+        ? await readSomeWith(space, template, { states: [state], failed: true })
+        : summary;
     return (found?.tuples ?? []).filter(hasFailed).map((tuple) => ({ state, tuple }));
   });
   return (await Promise.all(lists)).flat();
@@ -242,7 +243,9 @@ function showJobs(
     const more =
       failed.length > listed ? '\nthere are more failed tuples: use a narrower template' : '';
     const ready = summaries.find(({ state }) => state === 'ready');
-    const note = ready?.isCut ? `\nof the ready tuples, only the oldest ${ready.tuples.length} were checked` : '';
+    const note = ready?.isCut
+      ? `\nof the ready tuples, only the oldest ${ready.tuples.length} were checked`
+      : '';
     parts.push(table(['FAILED', ...failureHeads], rows) + (more || note));
   }
   return parts.join('\n\n');
