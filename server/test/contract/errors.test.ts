@@ -126,10 +126,8 @@ test('unsupported fields, states and kinds are rejected [10.7]', async (t) => {
   }
   const states = [9 as contract.TupleState];
   const read = { space: jobs, template: job, wait: ifExists, states };
-  t.like(await bare.failure(methods.read, read), {
-    grpcCode: GrpcCode.INVALID_ARGUMENT,
-    field: 'states[0]',
-  });
+  const { grpcCode, metadata } = await bare.failure(methods.read, read);
+  t.deepEqual([grpcCode, metadata?.get('field')], [GrpcCode.INVALID_ARGUMENT, 'states[0]']);
   const kinds = [99 as contract.EventKind];
   const from = { kind: 'now', value: {} } as const;
   const failed = await bare.notify({ space: jobs, kinds, from }).failed;
