@@ -17,7 +17,7 @@ const notes = `
 - \`Commit\` needs \`write\` for \`write\`, both \`write\` and \`take\` for \`put\` and \`increment\`, and \`take\` for all other changes. Its checks need \`read\` or \`take\`.
 - \`Read\` with \`for_take\` needs \`take\` instead of \`read\`.
 - \`Define\` also needs \`write\` and \`take\` if it changes a definition.
-- \`Notify\` also needs \`read\` if it begins with all tuples. If it only lists tuples, it needs \`read\` alone.
+- \`Notify\` also needs \`read\` if it begins with all tuples or sets \`sync\`. If it only lists tuples, it needs \`read\` alone.
 - An administrator can do everything, also with tuples.
 - Health checks need no credentials.
 

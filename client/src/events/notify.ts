@@ -7,6 +7,7 @@ import { onAbort } from '../calls/on-abort.ts';
 import {
   type Checks,
   callChecks,
+  checkFlag,
   checkOptions,
   numbersOf,
   rejectOption,
@@ -48,6 +49,11 @@ export interface NotifyOptions<Kind extends EventKind = EventKind, From extends 
    *   CURSOR_COMPACTED: try again.
    */
   readonly from?: From;
+  /**
+   * With a position in `from`: sends the event `synced` as soon as the notification has delivered the events of all
+   * operations that were answered before it began.
+   */
+  readonly sync?: boolean;
   /** Aborts the notification. Its loop then rejects with CANCELLED. */
   readonly signal?: AbortSignal;
 }
@@ -55,6 +61,7 @@ export interface NotifyOptions<Kind extends EventKind = EventKind, From extends 
 const notifyChecks: Checks<NotifyOptions> = {
   kinds: unchecked,
   from: unchecked,
+  sync: checkFlag,
   signal: callChecks.signal,
 };
 
@@ -122,6 +129,8 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
   #beforeFirst: string | undefined;
   /** When the last message arrived, or the notification began (`performance.now`). */
   #heardMs = performance.now();
+  /** Whether it has asked for `synced`, and still waits for it. */
+  #sync: boolean;
   #began: () => void = () => {};
   readonly #caller: Caller | undefined;
 
@@ -148,6 +157,9 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
     this.#silentMsMax = listing.silentMsMax ?? Number.POSITIVE_INFINITY;
     const { from, seen, isWhole } = parseFrom(options.from);
     this.#from = from;
+    this.#sync = options.sync ?? false;
+    if (this.#sync && (from.kind === 'now' || from.kind === 'oldest'))
+      rejectOption('from', options.from, "a position or 'all' if sync is set");
     this.#isWhole = isWhole;
     this.#canRestart = isWhole && !listing.isOnly;
     for (const place of seen) this.#seen.set(place.partition, place);
@@ -259,7 +271,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
   async *#connect(): AsyncGenerator<unknown> {
     const stop = this.#stop.signal;
     const seen = [...this.#seen.values()];
-    const start = { ...this.#filter, space: this.#space, from: this.#from, seen };
+    const start = { ...this.#filter, space: this.#space, from: this.#from, seen, sync: this.#sync };
     const open = () => this.#host.openStream(path, request.encode(start));
     const begun = new Map<number, contract.Event[]>();
     for await (const bytes of readStream(open, stop)) {
@@ -276,7 +288,9 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
       this.#from = { kind: 'cursor', value: new Uint8Array(cursor) };
       this.#seen.clear();
       this.#began();
-      if (synced) yield syncEvent('synced');
+      if (!synced) continue;
+      this.#sync = false;
+      yield syncEvent('synced');
     }
   }
 }

@@ -52,6 +52,31 @@ test('a stream begins with the tuples in all states except handed, and then repo
   ]);
 });
 
+test('a stream that resumes with sync is synced once, after the events of all earlier operations [8.16]', async (t) => {
+  const { space } = await startHouse(t);
+  await using first = space.notify([m.any, m.int]);
+  await first.ready;
+  let from = first.position ?? '';
+  for (const count of [1_500, 0, 1]) {
+    if (count > 0)
+      await space.writeMany(Array.from({ length: count }, (_, at) => [`tag-${at % 30}`, at]));
+    await space.transact((tx) => {
+      tx.write(['tag-1', 0]);
+      tx.write(['tag-2', 0]);
+    });
+    const events = space.notify([m.any, m.int], { from, sync: true });
+    const kinds: string[] = [];
+    for await (const { kind } of events) {
+      kinds.push(kind);
+      if (kind === 'synced') await space.write(['last', 0]);
+      else if (kinds.includes('synced')) break;
+    }
+    t.deepEqual([kinds.indexOf('synced'), kinds.length], [count + 2, count + 4]);
+    from = events.position ?? '';
+  }
+  t.throws(() => space.notify([m.any], { sync: true }), { message: /a position/ });
+});
+
 test('the reader of a changing space has the same tuples at the end, wherever its stream breaks [8.11, 8.12, 8.13]', async (t) => {
   const { node, space, client } = await startHouse(t);
   const random = new Prng(7);

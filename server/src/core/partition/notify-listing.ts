@@ -60,7 +60,8 @@ export function readNext(
     return earlier.length > 0 ? { kind: 'events', records: earlier } : change;
   }
   // A replica that lags would show the tuples as they were before.
-  const isBehind = state.revision < after.revision || beginsAtMerge(after);
+  const revisionMin = Math.max(after.revision, listing?.revisionMin ?? 0);
+  const isBehind = state.revision < revisionMin || beginsAtMerge(after);
   if (records.length > 0 || listing === undefined || listing.after === allListed || isBehind)
     return { kind: 'events', records };
   const { misses } = state.files;

@@ -301,7 +301,7 @@ class Subscription implements SendAway {
 }
 
 function requestOf(request: contract.NotifyRequest): Omit<NotifyRequest, 'unreadable'> {
-  const { space, template, from, seen, states, failed } = request;
+  const { space, template, from, seen, states, failed, sync } = request;
   const kinds = [...new Set(request.kinds)];
   const follows = kinds.length === 0 || kinds.some((kind) => kind !== EventKind.PRESENT);
   return {
@@ -319,6 +319,7 @@ function requestOf(request: contract.NotifyRequest): Omit<NotifyRequest, 'unread
       place: { revision: revision as LogIndex, position, listed },
     })),
     present: { states: states.length === 0 ? presentStates : statesOf(states), failed, follows },
+    sync,
   };
 }
 

@@ -4,7 +4,7 @@
  */
 
 import { groupBy } from '../../base/group-by.ts';
-import type { PartitionId } from '../../base/ids.ts';
+import type { LogIndex, PartitionId } from '../../base/ids.ts';
 import { notifyMessageBytes } from '../../base/limits.ts';
 import { ancestry, type Lineage } from '../../core/cluster/lineage.ts';
 import { allListed, beginsAtMerge } from '../../core/partition/notify-listing.ts';
@@ -17,6 +17,7 @@ import type { SpaceDirectory } from '../router/routing.ts';
 import { decodeCursor, type Place } from './cursor.ts';
 import type { EventReader, EventSources, EventsBounds } from './event-sources.ts';
 import {
+  catchingUp,
   cursorCompacted,
   eventsUnavailable,
   type NotifyKind,
@@ -38,6 +39,8 @@ export interface NotifyRequest {
    */
   readonly cursor: Uint8Array | 'oldest' | 'all' | undefined;
   readonly present: Wanted;
+  /** Whether the stream reports when it has caught up (semantics 8.16). */
+  readonly sync?: boolean;
   /** Why the client must not read tuples. Undefined: it may. */
   readonly unreadable: Failure | undefined;
   /**
@@ -103,16 +106,7 @@ export function openNotify(
     opened(places);
     return;
   }
-  const lists = [...places.values()].some(isListing);
-  const rejection = lists
-    ? request.unreadable
-    : present.follows
-      ? undefined
-      : invalid(
-          'REQUEST_INVALID',
-          'kinds',
-          'present tuples only come if the stream begins with all',
-        );
+  const rejection = rejectionOf(request, places);
   if (rejection !== undefined) {
     opened(rejection);
     return;
@@ -135,24 +129,48 @@ export function openNotify(
     opened(cursorCompacted(unknown[0]));
     return;
   }
-  openEventSources(open, { places, follows: present.follows, lineage }, (starts) => {
-    if (isFailure(starts)) {
-      opened(starts);
-      return;
-    }
-    const first = request.cursor === 'oldest' ? parentsFirst(starts, splits) : starts;
-    const parts = {
-      space: space.id,
-      fingerprint,
-      template,
-      kinds,
-      present,
-      places: first,
-      woken,
-      relatives,
-    };
-    opened(new NotifyStream(eventSources, parts));
+  const parts = { space: space.id, fingerprint, template, kinds, present, woken, relatives };
+  // The stream finds some of these partitions only later, at their splits and merges.
+  const parents = partitions.flatMap((each) => ancestry(splits, each).map(({ parent }) => parent));
+  const synced = request.sync ? [...places.keys(), ...parents, ...partitions.filter(mayMatch)] : [];
+  findEnds(open, synced, lineage, (ends) => {
+    if (isFailure(ends)) return opened(ends);
+    openEventSources(open, { places, follows: present.follows, lineage }, (starts) => {
+      if (isFailure(starts)) return opened(starts);
+      const first = request.cursor === 'oldest' ? parentsFirst(starts, splits) : starts;
+      const read = request.sync ? first.map(withEmptyListing) : first;
+      opened(new NotifyStream(eventSources, { ...parts, ends, places: read }));
+    });
   });
+}
+
+function rejectionOf(request: NotifyRequest, places: StartPositions): Failure | undefined {
+  if (request.sync || [...places.values()].some(isListing)) return request.unreadable;
+  if (request.present.follows) return undefined;
+  const message = 'present tuples only come if the stream begins with all';
+  return invalid('REQUEST_INVALID', 'kinds', message);
+}
+
+/** Asks the leaders of these partitions for their last revisions. */
+function findEnds(
+  open: (partition: PartitionId) => EventReader,
+  partitions: readonly PartitionId[],
+  lineage: Lineage,
+  found: (ends: ReadonlyMap<PartitionId, LogIndex> | Failure) => void,
+): void {
+  const places = new Map(partitions.map((each) => [each, undefined]));
+  if (places.size === 0) found(new Map());
+  else
+    openEventSources(open, { places, follows: true, lineage }, (starts) => {
+      if (isFailure(starts)) return found(starts);
+      for (const { eventLog } of starts) eventLog.close();
+      found(new Map(starts.map(({ partition, last }) => [partition, last.revision])));
+    });
+}
+
+function withEmptyListing(start: Start): Start {
+  const listed = Math.min(start.place.listed, catchingUp);
+  return { ...start, place: { ...start.place, listed } };
 }
 
 function isListing(after: After): boolean {

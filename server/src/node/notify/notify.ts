@@ -48,6 +48,12 @@ const cursorEventsShare = 1 / 8;
 /** Maximum time between two cursors of a notify stream, in ms. */
 const cursorMsMax = 5_000;
 
+/**
+ * `Place.listed` of a stream with `sync`. No tuple has such a high id, so its listing is empty, and ends when it has
+ * read all events.
+ */
+export const catchingUp: number = allListed - 1;
+
 /** `present`: the tuple was there when the stream reached it. */
 export type NotifyKind = LoggedEventKind | 'present';
 
@@ -116,6 +122,7 @@ export class NotifyStream {
   readonly #template: Template | undefined;
   readonly #kinds: ReadonlySet<NotifyKind>;
   readonly #present: Wanted;
+  readonly #ends: Map<PartitionId, LogIndex>;
   readonly #readings: Reading[];
   readonly #relatives: Relatives;
   readonly #woken: Set<PartitionId>;
@@ -148,6 +155,8 @@ export class NotifyStream {
       readonly template: Template | undefined;
       readonly kinds: ReadonlySet<NotifyKind>;
       readonly present: Wanted;
+      /** The stream is not synced before it has read these partitions up to these revisions. */
+      readonly ends: ReadonlyMap<PartitionId, LogIndex>;
       readonly places: readonly Pick<Reading, 'partition' | 'place' | 'eventLog'>[];
       /**
        * Partitions that may have new events. Event logs add to this set, and the stream removes
@@ -163,6 +172,7 @@ export class NotifyStream {
     this.#template = options.template;
     this.#kinds = options.kinds;
     this.#present = options.present;
+    this.#ends = new Map(options.ends);
     this.#isListing = options.places.some(({ place }) => place.listed !== allListed);
     this.#woken = options.woken;
     this.#relatives = options.relatives;
@@ -285,6 +295,7 @@ export class NotifyStream {
     if (!this.#relatives.mayMatch(split.cut)) return undefined;
     // The stream has fallen so far behind that the number is in use again.
     if (this.#readingOf(split.child) !== undefined) return 'compacted';
+    if (this.#isPastEnd(parent, split.revision)) this.#ends.set(split.child, 0 as LogIndex);
     this.#open(split.child, placeAtBirth(split, parent.place));
     return undefined;
   }
@@ -322,6 +333,10 @@ export class NotifyStream {
     return undefined;
   }
 
+  #isPastEnd({ partition }: Reading, revision: LogIndex): boolean {
+    return revision > (this.#ends.get(partition) ?? revision);
+  }
+
   #readingOf(partition: PartitionId): Reading | undefined {
     return this.#readings.find((each) => each.partition === partition);
   }
@@ -340,13 +355,14 @@ export class NotifyStream {
   }
 
   /** Which present tuples come next. Undefined: only events. A stream without events still follows merges. */
-  #listingOf({ place }: Reading): Listing | undefined {
+  #listingOf({ partition, place }: Reading): Listing | undefined {
     if (place.listed === allListed && this.#present.follows) return undefined;
     return {
       ...this.#present,
       space: this.#space,
       template: this.#template,
       after: place.listed,
+      revisionMin: this.#ends.get(partition) ?? 0,
     };
   }
 
@@ -384,6 +400,9 @@ export class NotifyStream {
     const { listed, layout, sides } = reading.place;
     const { revision, position } = label.place;
     reading.place = { revision, position, listed, layout, sides };
+    // A busy partition always has more events.
+    if (listed === catchingUp && this.#isPastEnd(reading, revision))
+      reading.place = { revision, position, listed: allListed, layout };
     this.#readSinceCursor += record.length;
     // The client gets a newer tuple later, as it is then.
     const event = label.id > listed && !sides ? undefined : this.#wanted(label, record);

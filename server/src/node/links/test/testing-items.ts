@@ -896,6 +896,7 @@ export const requests: Makers<RpcRequest> = {
       failed: flag(its),
       after: wide<number>(its),
       follows: flag(its),
+      revisionMin: wide<number>(its),
     })),
   }),
   'read-group-part': (prng) => ({

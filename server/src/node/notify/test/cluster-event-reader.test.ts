@@ -358,6 +358,7 @@ test('present tuples of another node come after its events, page by page and as 
       ...listing,
       after,
       follows: true,
+      revisionMin: 0,
     });
     if (read === 'unavailable' || (read.kind !== 'events' && read.kind !== 'tuples'))
       return t.fail();
@@ -389,7 +390,12 @@ test('a replica that lags behind a stream sends it no tuples', (t) => {
   const listing = { space: home, template: undefined, states: ['ready'], after: 0 } as const;
   const ahead = { revision: 2 as LogIndex, position: 0, layout: 0 };
   const read = () =>
-    bench.reader.read(ahead, 500, 1_000_000, { ...listing, failed: false, follows: true });
+    bench.reader.read(ahead, 500, 1_000_000, {
+      ...listing,
+      failed: false,
+      follows: true,
+      revisionMin: 0,
+    });
   t.deepEqual(read(), { kind: 'events', records: [] });
   bench.write('b');
   t.like(read(), { kind: 'tuples', revision: 2, last: undefined });

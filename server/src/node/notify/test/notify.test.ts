@@ -8,7 +8,7 @@ import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { levels } from '../../../schema/levels.ts';
 import { type Failure, isFailure } from '../../router/failure.ts';
 import type { EventSources } from '../event-sources.ts';
-import type { NotifyStream, Wanted } from '../notify.ts';
+import type { NotifyMessage, NotifyStream, Wanted } from '../notify.ts';
 import { type NotifyRequest, openNotify } from '../notify-start.ts';
 
 const everything: Wanted = { states: ['ready', 'claimed'], failed: false, follows: true };
@@ -23,6 +23,8 @@ class Bench {
   reads = 0;
   /** Whether partitions notify their observers. */
   isTelling = true;
+  /** By how many revisions the leaders are ahead of these replicas. */
+  lag = 0;
   readonly #observers = new Map<number, () => void>();
 
   readonly #eventBytesMax: number;
@@ -89,7 +91,9 @@ class Bench {
         return () => undefined;
       },
     };
-    const own = ownEventSources(host, this.clock);
+    const own = ownEventSources(host, this.clock, (partition, answer) =>
+      answer((this.#state(partition).revision + this.lag) as LogIndex),
+    );
     return {
       ...own,
       open: (...what) => {
@@ -130,6 +134,31 @@ test('a stream reads the partitions in turn, even if all have many events [8.4]'
   const heard: number[] = [];
   while (heard.length < 3 * notifyEventsMax) heard.push(...(pull(stream) ?? []));
   t.deepEqual([...new Set(heard)].sort(), [1, 2, 3]);
+});
+
+test('a stream with sync is not synced while its replica lags behind the leader [8.16]', (t) => {
+  const bench = new Bench(1);
+  bench.write(1);
+  const messages = (stream: NotifyStream | Failure): NotifyMessage[] => {
+    if (isFailure(stream)) throw new Error(stream.message);
+    const all = [stream.next(), stream.next(), stream.next()];
+    return all.flatMap((each) => (each === undefined || isFailure(each) ? [] : each));
+  };
+  const [start] = messages(bench.begin({}));
+  bench.lag = 1;
+  const stream = bench.begin({ cursor: start?.cursor, sync: true });
+  t.like(messages(stream), [{ events: [], synced: undefined }, undefined]);
+  bench.write(1);
+  t.like(messages(stream), [{ events: [{ partition: 1 }], synced: 'go on' }, undefined]);
+});
+
+test('a stream with sync is synced although it never reaches the end of a busy partition [8.16]', (t) => {
+  const bench = new Bench(1);
+  const stream = bench.begin({ sync: true });
+  if (isFailure(stream)) throw new Error(stream.message);
+  for (let each = 0; each < 2 * notifyEventsMax; each += 1) bench.write(1);
+  t.deepEqual(pull(stream), []);
+  t.like(stream.next(), { synced: 'go on' });
 });
 
 test('a batch larger than a message is read in turn with a busy partition [8.5]', (t) => {

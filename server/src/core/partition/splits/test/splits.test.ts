@@ -112,6 +112,7 @@ test('a stream learns of a split after the older events, and before it lists tup
     failed: false,
     after: 0,
     follows: false,
+    revisionMin: 0,
   } as const;
   t.is(readNext(parent.state, start, undefined, [9, 999]).kind, 'events');
   t.is(readNext(parent.state, start, listing, [9, 999]).kind, 'split');

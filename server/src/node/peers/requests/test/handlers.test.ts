@@ -25,6 +25,7 @@ test('slow listings for the streams of another node each get their own turn', (t
       states: ['ready'],
       after: 0,
       follows: false,
+      revisionMin: 0,
       failed: false,
     },
   } as const;
