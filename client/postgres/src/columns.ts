@@ -7,8 +7,9 @@ import {
   type TupleType,
   t,
 } from '@tuplet/client';
-import { misuse, type Row, type TransferOptions } from './database.ts';
+import { misuse, type Row } from './database.ts';
 import { idColumn } from './rows.ts';
+import type { TableOptions } from './table.ts';
 
 /** What `Space.define` returns for a definition with `fields`. */
 export type NamedType = Pick<TupleType, 'tag' | 'fields'> & { where(): unknown } & ((
@@ -16,7 +17,7 @@ export type NamedType = Pick<TupleType, 'tag' | 'fields'> & { where(): unknown }
   ) => unknown);
 
 /** Options of `load`, and of `writeBehind` for a tag with named fields. */
-export interface ColumnOptions extends TransferOptions {
+export interface ColumnOptions extends TableOptions {
   /** The columns whose names differ from those of their fields: `{ soldAt: 'sold_at' }`. */
   readonly columns?: Readonly<Record<string, string>>;
 }
@@ -32,7 +33,10 @@ export function columnsOf({ fields }: NamedType, { columns = {} }: ColumnOptions
   if (unknown !== undefined)
     throw misuse(`columns names the field ${unknown}, but the fields are ${names.join(', ')}`);
   const renamed = new Map(Object.entries(columns));
-  return fields.map((field) => ({ ...field, column: renamed.get(field.name) ?? field.name }));
+  const all = fields.map((field) => ({ ...field, column: renamed.get(field.name) ?? field.name }));
+  const shared = all.find(({ column }, at) => all.findIndex((each) => each.column === column) < at);
+  if (shared !== undefined) throw misuse(`several fields have the column ${shared.column}`);
+  return all;
 }
 
 /** The columns of the tag's unique key. Empty if it has none. */
@@ -73,6 +77,12 @@ export function loadMarker({ tag }: NamedType, table: string): readonly string[]
 /** The first fields of the tuples that list the changes of a load until it is complete. */
 export function journalMarker({ tag }: NamedType, table: string): readonly string[] {
   return ['tuplet/loading', tag as string, table];
+}
+
+/** Whether a load has changed tuples, and was not completed. See `LoadedTuples`. */
+export async function isLoadUnfinished(space: Space, journal: readonly string[]): Promise<boolean> {
+  const traces = t.union([...journal, t.string, t.any], [...journal, true]);
+  return (await space.readIfExists(traces)) !== undefined;
 }
 
 /** Undefined if the space has never loaded the table. */

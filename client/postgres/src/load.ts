@@ -19,13 +19,15 @@ import {
   misuse,
   prepare,
   quoted,
-  quotedTable,
   type Row,
   reasonOf,
   start,
+  withConnection,
 } from './database.ts';
 import { LoadedTuples } from './loaded-tuples.ts';
-import { jsonOf, Rows } from './rows.ts';
+import { Rows } from './rows.ts';
+import { inspect, type Table } from './table.ts';
+import { jsonOf } from './values.ts';
 
 /** Options of `load`. */
 export interface LoadOptions extends ColumnOptions {
@@ -45,25 +47,21 @@ const batchRows = 500;
  * ```
  *
  * The tag needs named fields and a unique key. The call retries while the database or the space is down. It rejects if
- * a column is missing, or a row does not fit the fields, and then undoes its changes. After you have
+ * the table is not safe for `writeBehind`, or a row does not fit the fields, and then undoes its changes. After you have
  * added a field, it loads only that column.
  */
 export async function load(space: Space, type: NamedType, options: LoadOptions): Promise<number> {
   let count = 0;
-  await start(options, async ({ database, retry }) => {
-    await retry(async () => {
-      const connection = await database.connect();
-      // Without a listener, Node.js would end the process. The next query reports the error.
-      connection.on('error', () => {});
+  await start(options, 'stop', async (run) => {
+    await run.retry(async () => {
       try {
-        count = await loadOnce({ space, type, options, connection });
+        count = await withConnection(run, (connection) =>
+          loadOnce({ space, type, options, connection }),
+        );
       } catch (error) {
         throw isAboutData(error)
           ? misuse(`cannot load ${options.table}: ${reasonOf(error)}`)
           : error;
-      } finally {
-        // This also ends the transaction and gives back the locks.
-        connection.release(true);
       }
     });
   }).done;
@@ -79,7 +77,8 @@ interface Loading {
 
 async function loadOnce(loading: Loading): Promise<number> {
   const { space, type, options, connection } = loading;
-  const { table } = options;
+  const name = await prepare(connection, options.table, () => '…');
+  const table = name.name;
   const marker = loadMarker(type, table);
   const columns = columnsOf(type, options);
   await connection.query(`select pg_advisory_lock(${0x7448}, hashtext($1))`, [table]);
@@ -92,7 +91,11 @@ async function loadOnce(loading: Loading): Promise<number> {
   if (added.length === 0) return 0;
   if (key.length === 0)
     throw misuse(`load needs a unique key; define the tag ${type.tag} with key and unique`);
-  await prepare(connection, table, () => '…');
+  const checked = await inspect(connection, name, {
+    keyColumns: key.map(({ column }) => column),
+    columns: columns.map(({ column }) => column),
+    allow: options.allow,
+  });
   if (last === undefined && !(await lockTable(connection, table)))
     throw misuse(`writeBehind is running for the table ${table}; stop it, and call load before it`);
   // From its old position, `writeBehind` would see the removals of `undo`, and delete their rows.
@@ -105,7 +108,7 @@ async function loadOnce(loading: Loading): Promise<number> {
   const id = last?.id ?? randomUUID();
   await connection.query('begin isolation level repeatable read');
   const write = (batch: readonly Row[]) => tuples.write(batch, last === undefined);
-  const count = await copyRows(loading, key, last && added, write).catch(async (error) => {
+  const count = await copyRows(loading, checked, key, last && added, write).catch(async (error) => {
     if (isAboutData(error) || isFinal(error)) await tuples.undo();
     throw error;
   });
@@ -124,6 +127,7 @@ async function loadOnce(loading: Loading): Promise<number> {
 /** Passes all rows to `write`, and returns their number. With `added`, they have only these fields and the key. */
 async function copyRows(
   loading: Loading,
+  table: Table,
   key: readonly Column[],
   added: readonly Column[] | undefined,
   write: (tuples: readonly Row[]) => Promise<void>,
@@ -132,7 +136,7 @@ async function copyRows(
   const columns = added === undefined ? columnsOf(type, options) : [...key, ...added];
   const rows = new Rows(
     connection,
-    options.table,
+    table,
     key.map(({ column }) => column),
   );
   const repeated = await rows.repeatedKey();
@@ -140,7 +144,7 @@ async function copyRows(
     throw misuse(`several rows of ${options.table} have the key ${repeated}`);
   if (added === undefined) await rows.disown();
   await connection.query(
-    `declare given cursor for select ${columns.map(selected)} from ${quotedTable(options.table)}`,
+    `declare given cursor for select ${columns.map(selected)} from ${table.sql}`,
   );
   for (let count = 0; ; ) {
     const { rows: batch } = await connection.query(`fetch ${batchRows} from given`);
@@ -164,7 +168,7 @@ async function copyRows(
 /** Selects a column as a text, because `pg` can be configured to return any types. */
 function selected({ name, column, kind }: Column): string {
   const casts: Partial<Record<Column['kind'], string>> = {
-    string: quoted(column),
+    string: `(to_json(${quoted(column)}) #>> '{}')`,
     bytes: `encode(${quoted(column)}, 'hex')`,
     timestamp: `(extract(epoch from ${quoted(column)}) * 1000000)::bigint`,
   };

@@ -26,7 +26,7 @@ import {
   rowOf,
 } from './columns.ts';
 import { misuse, type Row } from './database.ts';
-import { jsonOf } from './rows.ts';
+import { jsonOf } from './values.ts';
 
 /** A change of one tuple. `filled` has the fields that were null, or is null if the tuple is new. */
 interface Change {
@@ -48,7 +48,10 @@ export class LoadedTuples {
   readonly #space: Space;
   readonly #type: NamedType;
   readonly #key: readonly Column[];
-  /** Followed by the id of an attempt, this is its token. Followed by changes too, it is an entry of its journal. */
+  /**
+   * Followed by the id of an attempt, this is its token. Followed by changes too, it is an entry of its journal.
+   * Followed by `true`, it shows that `undo` has left nulls in fields that tuples may have lacked before.
+   */
   readonly #journal: readonly string[];
   readonly #loaded: readonly string[];
 
@@ -113,6 +116,7 @@ export class LoadedTuples {
     const journal = this.#id;
     await this.#fenced(async (tx) => {
       await tx.takeMany([...this.#journal, journal] as Pattern);
+      await tx.takeMany([...this.#journal, true] as Pattern);
       await tx.takeMany([...this.#loaded, t.any] as Pattern);
       tx.write([...this.#loaded, { ...loaded, journal }]);
     });
@@ -142,6 +146,9 @@ export class LoadedTuples {
       const entry = await tx.takeIfExists([...this.#journal, t.string, t.any] as Pattern);
       if (entry === undefined) return false;
       const changes = entry.at(-1) as Change[];
+      const hasNulls = [...this.#journal, true];
+      if (changes.some(({ filled }) => filled !== null) && !(await tx.readIfExists(hasNulls)))
+        tx.write(hasNulls);
       const keys = changes.map(({ key }) => key);
       const present = (await tx.getMany(this.#type, keys)) as (Row | undefined)[];
       for (const [at, { key, filled }] of changes.entries()) {

@@ -13,13 +13,14 @@ import {
   type WritableTuple,
 } from '@tuplet/client';
 import {
+  misuse,
   pause,
   prepare,
-  quotedTable,
   type Row,
   type Run,
   reasonOf,
   start,
+  type TableName,
   type Transfer,
   type TransferOptions,
 } from './database.ts';
@@ -56,15 +57,15 @@ const idleMs = 50;
  * `tuplet_rejected`, and the others continue. If several processes call this for a table, one of them does the work.
  */
 export function pump<Columns = Row>(space: Space, options: PumpOptions<Columns>): Transfer {
-  return start(options, (run) => new Pump(run, space, options as PumpOptions<Row>).run());
+  return start(options, 'stop', (run) => new Pump(run, space, options as PumpOptions<Row>).run());
 }
 
 class Pump {
   readonly #run: Run;
   readonly #space: Space;
   readonly #options: PumpOptions<Row>;
-  /** The quoted name of the table. */
-  readonly #name: string;
+  /** Set at the start of `run`. */
+  #table: TableName = { name: '', sql: '' };
   /** The list without its ids. */
   #head: readonly [string, string, string] = [tag, '', ''];
   /** How many rows to write at once. Smaller while it searches for a tuple that is rejected. */
@@ -74,7 +75,6 @@ class Pump {
     this.#run = run;
     this.#space = space;
     this.#options = options;
-    this.#name = quotedTable(options.table);
   }
 
   async run(): Promise<void> {
@@ -82,12 +82,13 @@ class Pump {
     const { database, retry } = this.#run;
     const columns = 'id bigint generated always as identity primary key, tuple jsonb not null';
     await retry(async () => {
-      await prepare(database, table, () => columns);
+      this.#table = await prepare(database, table, () => columns);
+      await this.#checkId();
       // With the schema, because the search path can lead to equal tables.
       const { rows } = await database.query(
         `select id::text, relnamespace::regnamespace || '.' || relname as name
           from tuplet_database, pg_class where pg_class.oid = $1::regclass`,
-        [this.#name],
+        [this.#table.sql],
       );
       this.#head = [tag, String(rows[0]?.['name']), String(rows[0]?.['id'])];
       await this.#space.transact(async (tx) => {
@@ -95,6 +96,22 @@ class Pump {
       });
     });
     for (let isOpen = true; isOpen; ) isOpen = (await retry(() => this.#claimAndMove())) ?? false;
+  }
+
+  /** Rows are deleted by their ids. An id that repeats would lose a row, and one that is null or rounded would repeat it. */
+  async #checkId(): Promise<void> {
+    const { rows } = await this.#run.database.query(
+      `select from pg_attribute join pg_type on pg_type.oid = atttypid
+        where attrelid = $1::regclass and attname = 'id' and attnotnull
+          and coalesce(nullif(typbasetype, 0), atttypid) = any('{int2,int4,int8,numeric,text,varchar,uuid}'::regtype[])
+          and (pg_get_serial_sequence(attrelid::regclass::text, 'id') is not null or exists (select from pg_index
+            where indrelid = attrelid and indisunique and indnkeyatts = 1 and indkey[0] = attnum and indpred is null))`,
+      [this.#table.sql],
+    );
+    if (rows.length === 0)
+      throw misuse(
+        `the table ${this.#table.name} needs a column id that is an identity column, or a primary key with a number, text or uuid`,
+      );
   }
 
   /**
@@ -106,7 +123,7 @@ class Pump {
     let claim: Claim | undefined;
     try {
       claim = await this.#space.claim([...this.#head, t.any], { maxErrors: 0, signal });
-      await this.#move(claim.tuple[this.#head.length], claim);
+      await this.#move(claim.tuple[this.#head.length] as unknown[], claim);
     } catch (error) {
       const reason = error instanceof TupletError ? error.reason : undefined;
       if (reason === 'CLIENT_CLOSED') return false;
@@ -125,9 +142,9 @@ class Pump {
   }
 
   /** Writes the next rows, as soon as there are some. `written` are the ids of the last ones. */
-  async #move(written: unknown, claim: Claim<unknown>): Promise<void> {
+  async #move(written: readonly unknown[], claim: Claim<unknown>): Promise<void> {
     const { signal, retry } = this.#run;
-    const hasOld = (written as readonly unknown[]).length > 0;
+    const hasOld = written.length > 0;
     while (!signal.aborted && !claim.isLost) {
       const beganMs = Date.now();
       const rows = await retry(() => this.#next(written));
@@ -142,13 +159,25 @@ class Pump {
   }
 
   /** Deletes the rows that are in the space, and returns the next ones. */
-  async #next(gone: unknown): Promise<readonly Row[]> {
-    const { rows } = await this.#run.database.query(
-      `with gone as (delete from ${this.#name} where id = any($1))
-        select * from ${this.#name} where id <> all($1) order by id limit ${this.#max}`,
-      [gone],
-    );
-    return rows;
+  async #next(gone: readonly unknown[]): Promise<readonly Row[]> {
+    const { database } = this.#run;
+    const { sql } = this.#table;
+    if (gone.length > 0) {
+      await database.query(`delete from ${sql} where id = any($1)`, [gone]);
+      await this.#checkGone(gone);
+    }
+    return (await database.query(`select * from ${sql} order by id limit ${this.#max}`)).rows;
+  }
+
+  /** A row that has survived its delete would be written again. */
+  async #checkGone(ids: readonly unknown[]): Promise<void> {
+    const { name, sql } = this.#table;
+    const kept = `select id from ${sql} where id = any($1) limit 1`;
+    const [row] = (await this.#run.database.query(kept, [ids])).rows;
+    if (row !== undefined)
+      throw new Error(
+        `cannot delete the row ${row['id']} of ${name}; remove the trigger, rule or policy that keeps it`,
+      );
   }
 
   /** Resolves with false if no row was written, because one of them is rejected. */
@@ -168,14 +197,18 @@ class Pump {
   }
 
   async #reject(id: unknown, error: unknown): Promise<void> {
+    const { name, sql } = this.#table;
     // After the table was truncated, an earlier rejected row can have the same id.
     await this.#run.database.query(
-      `with bad as (delete from ${this.#name} where id = $1 returning *)
+      `with bad as (delete from ${sql} where id = $1 returning *)
         insert into tuplet_rejected select $2, case
           when exists (select from tuplet_rejected old where name = $2 and old.id = bad.id::text)
-          then id::text || '#' || txid_current() else id::text end, row_to_json(bad), $3 from bad`,
-      [id, this.#options.table, reasonOf(error)],
+          then id::text || '#' || txid_current() else id::text end, row_to_json(bad.*), $3 from bad`,
+      [id, name, reasonOf(error)],
     );
+    await this.#checkGone([id]);
+    const message = `moved the row ${id} of ${name} to tuplet_rejected: ${reasonOf(error)}`;
+    this.#run.report(new Error(message, { cause: error }));
   }
 }
 

@@ -7,7 +7,6 @@ import {
   type EventKind,
   type MatchedTuple,
   metaOf,
-  type Pattern,
   type Space,
   type Subscription,
   type SyncKind,
@@ -21,13 +20,13 @@ import {
 import {
   type ColumnOptions,
   columnsOf,
+  isLoadUnfinished,
   journalMarker,
   keyColumnsOf,
   type Loaded,
   lastLoad,
   loadMarker,
   type NamedType,
-  rowOf,
 } from './columns.ts';
 import {
   type Connection,
@@ -38,17 +37,21 @@ import {
   quoted,
   type Row,
   type Run,
+  reasonOf,
   start,
   type Transfer,
-  type TransferOptions,
+  unflushed,
+  withConnection,
 } from './database.ts';
-import { idColumn, jsonOf, type RowChange, Rows } from './rows.ts';
+import { idColumn, type RowChange, Rows } from './rows.ts';
+import { inspect, type Table, type TableOptions, type TableUse } from './table.ts';
+import { jsonOf } from './values.ts';
 
 /** Options of `writeBehind` for a template. */
-export interface RowOptions<Tuple> extends TransferOptions {
+export interface RowOptions<Tuple> extends TableOptions {
   /**
-   * Returns the row of a tuple: a value for each column except `tuple_id`. Undefined: it has no row.
-   * If the function throws, the tuple is rejected.
+   * Returns the row of a tuple: values for columns other than `tuple_id`. A column that is left out or undefined keeps
+   * its value. Undefined: the tuple has no row. If the function throws, the row is behind.
    */
   readonly row: (tuple: Tuple) => Row | undefined;
 }
@@ -70,6 +73,8 @@ const restarted: Event = {
 const waitingMax = 1_000;
 /** How often the position is stored while nothing changes, in ms. */
 const idleMs = 5_000;
+/** Pause between two searches for rows that are behind and can be tried again, in ms. */
+const retryMs = 1_000;
 /** Pause before checking again whether a different process still does the work, in ms. */
 const standbyMs = 1_000;
 /** After these events, the tuple is not in the space. */
@@ -84,9 +89,9 @@ const removals: ReadonlySet<string> = new Set(['taken', 'expired', 'cancelled', 
  * const writing = writeBehind(space, Seat, { database: new pg.Pool(), table: 'seats' });
  * ```
  *
- * A tuple has a row in every state, also while a worker has claimed it. If the database rejects a row,
- * its tuple is in the table `tuplet_rejected`, and the others continue. If several processes call this
- * for a table, one of them does the work.
+ * `done` rejects if the table has anything that could change rows unnoticed, such as a trigger. A row that the table
+ * cannot store exactly is reported to `onFailure`, listed in `tuplet_rejected` and tried again, while the others
+ * continue. If several processes call this for a table, one of them does the work.
  */
 export function writeBehind(space: Space, type: NamedType, options: ColumnOptions): Transfer;
 /** The same for the matches of a template. `row` makes their rows, and the table needs the primary key `tuple_id bigint`. */
@@ -100,24 +105,23 @@ export function writeBehind(
   source: unknown,
   options: ColumnOptions & Partial<RowOptions<never>>,
 ): Transfer {
-  return start(options, async (run) => {
+  return start(options, 'flush', async (run) => {
     await run.retry(async () => {
       const mapping = await mappingOf(space, source, options as RowOptions<unknown[]>);
-      await new Writer(run, space, options.table, mapping).run();
+      await withConnection(run, async (connection) => {
+        const name = await prepare(connection, options.table, () => columnsFor(space, mapping));
+        const table = await inspect(connection, name, mapping);
+        await new Writer(run, space, connection, table, mapping).run();
+      });
     });
   });
 }
 
 /** How tuples become rows. */
-interface Mapping {
+interface Mapping extends TableUse {
   readonly template: Template;
-  readonly keyColumns: readonly string[];
-  /** All columns, if they are known before the first tuple. */
-  readonly columns?: readonly string[];
-  /** The tuple that shows that this space has loaded the table. */
-  readonly marker?: readonly string[];
-  /** The tuples of a load that is not complete. */
-  readonly journal?: Pattern;
+  /** Undefined if the program makes the rows. */
+  readonly type?: NamedType;
   key(tuple: unknown[]): Row;
   row(tuple: unknown[]): Row | undefined;
 }
@@ -127,29 +131,32 @@ async function mappingOf(
   source: unknown,
   options: ColumnOptions & Partial<RowOptions<unknown[]>>,
 ): Promise<Mapping> {
+  const { allow, row } = options;
   const byId = {
     keyColumns: [idColumn],
     key: (tuple: unknown[]) => ({ [idColumn]: metaOf(tuple)?.id }),
   };
   const isType = typeof source === 'function';
-  if (isType === (options.row !== undefined))
+  if (isType === (row !== undefined))
     throw misuse('pass either a type such as Seat, or a template and the option `row`');
-  if (options.row !== undefined) return { ...byId, template: source as Template, row: options.row };
+  if (row !== undefined) return { ...byId, allow, template: source as Template, row };
   const type = source as NamedType;
   const columns = columnsOf(type, options);
+  const names = columns.map(({ column }) => column);
+  if (names.includes(idColumn)) throw misuse(`no field can have the column ${idColumn}`);
   const key = await keyColumnsOf(space, type, columns);
-  const byKey = {
-    keyColumns: key.map(({ column }) => column),
-    key: (tuple: unknown[]) => rowOf(key, tuple),
-  };
-  const template = type.where() as Template;
+  const keyColumns = key.map(({ column }) => column);
+  const valuesIn = (some: readonly string[]) => (tuple: unknown[]) =>
+    Object.fromEntries(some.map((column) => [column, tuple[names.indexOf(column) + 1]]));
   return {
-    ...(key.length > 0 ? byKey : byId),
-    template,
-    marker: loadMarker(type, options.table),
-    journal: [...journalMarker(type, options.table), t.string, t.any] as Pattern,
-    columns: columns.map(({ column }) => column),
-    row: (tuple) => rowOf(columns, tuple),
+    ...(keyColumns.length > 0 ? { keyColumns, key: valuesIn(keyColumns) } : byId),
+    spelled: key.filter(({ kind }) => kind === 'string').map(({ column }) => column),
+    allow,
+    type,
+    // With names, a field that a tuple lacks would read as null, and erase its column.
+    template: [type.tag, t.pad] as Template,
+    columns: names,
+    row: valuesIn(names),
   };
 }
 
@@ -159,44 +166,55 @@ interface Progress {
   readonly template?: string;
   readonly position?: string;
   readonly completeMs?: number;
+  readonly isBehind?: boolean;
 }
 
 class Writer {
   readonly #run: Run;
   readonly #space: Space;
-  readonly #table: string;
+  readonly #connection: Connection;
+  readonly #table: Table;
   readonly #mapping: Mapping;
+  /** The events for which `row` has thrown, by their keys. */
+  readonly #unconverted = new Map<string, Event>();
   /** Whether all tuples have come since the copy began. */
   #isSynced = false;
+  /** When to try rows again that are behind (`performance.now`). Infinite if there are none. */
+  #retryAtMs = 0;
+  /** The last reason for which rows were reported as behind. */
+  #told: string | undefined;
 
-  constructor(run: Run, space: Space, table: string, mapping: Mapping) {
+  constructor(run: Run, space: Space, connection: Connection, table: Table, mapping: Mapping) {
     this.#run = run;
     this.#space = space;
+    this.#connection = connection;
     this.#table = table;
     this.#mapping = mapping;
   }
 
   async run(): Promise<void> {
-    const connection = await this.#run.database.connect();
-    // Without a listener, Node.js would end the process. The next query reports the error.
-    connection.on('error', () => {});
-    try {
-      const stored = await this.#begin(connection);
-      if (this.#run.signal.aborted) return;
-      const loaded = await this.#checkedLoad();
-      const position = stored.template === this.#key() ? stored.position : undefined;
-      if (position === undefined && !(await this.#ownsRows(stored, loaded)))
-        await this.#rows(connection).disown();
-      await this.#follow(connection, position).catch(async (error) => {
-        // The position comes from a different cluster, or from an earlier space with this name.
-        if (TupletError.from(error).reason !== 'CURSOR_INVALID') throw error;
-        await this.#rows(connection).disown();
-        await this.#follow(connection, undefined);
-      });
-    } finally {
-      // This also gives back the lock.
-      connection.release(true);
-    }
+    const stored = await this.#begin();
+    if (stored === undefined) return;
+    const loaded = await this.#checkedLoad();
+    // A new version of the program can make other rows from the tuples that are behind.
+    const mustConvert = stored.isBehind && this.#mapping.type === undefined;
+    const position = stored.template === this.#key() && !mustConvert ? stored.position : undefined;
+    const rows = this.#rows(this.#table);
+    if (position === undefined && !(await this.#ownsRows(stored, loaded))) await rows.disown();
+    await this.#copy(position).catch(async (error) => {
+      // The position comes from a different cluster, or from an earlier space with this name.
+      if (TupletError.from(error).reason !== 'CURSOR_INVALID') throw error;
+      await rows.disown();
+      await this.#copy(undefined);
+    });
+  }
+
+  /** Copies changes until `close` is called, and then those that are left. */
+  async #copy(from: string | undefined): Promise<void> {
+    const { closing } = this.#run;
+    const position = closing.aborted ? from : await this.#follow(from, 'until closed');
+    if (closing.aborted) await this.#follow(position, 'until synced');
+    else this.#run.report(unflushed(clientClosed));
   }
 
   /** Whether this space was the last one to load or write the rows. */
@@ -214,57 +232,59 @@ class Writer {
     }
   }
 
-  /** Throws if the first load was interrupted, or if a field was added after it, whose nulls would erase the column. */
+  /** Throws if the first load was interrupted, or if a field was added after it. Programs would read it as null, and write that. */
   async #checkedLoad(): Promise<Loaded | undefined> {
-    const { marker, journal, columns = [] } = this.#mapping;
-    const loaded = marker && (await lastLoad(this.#space, marker));
-    if (loaded === undefined && journal && (await this.#space.readIfExists(journal)))
-      throw misuse(`the load of ${this.#table} is not complete; await load before writeBehind`);
+    const { type, columns = [] } = this.#mapping;
+    const { name } = this.#table;
+    const loaded = type && (await lastLoad(this.#space, loadMarker(type, name)));
+    if (type && !loaded && (await isLoadUnfinished(this.#space, journalMarker(type, name))))
+      throw misuse(`the load of ${name} is not complete; await load before writeBehind`);
     const added = loaded && columns.find((column) => !loaded.columns.includes(column));
     if (added === undefined) return loaded;
     throw misuse(
-      `the space has not loaded the column ${added} of ${this.#table}; await load before writeBehind`,
+      `the space has not loaded the column ${added} of ${name}; await load before writeBehind`,
     );
   }
 
-  /** Waits until no other process does the work. */
-  async #begin(connection: Connection): Promise<Progress> {
-    const table = this.#table;
-    const { signal } = this.#run;
-    // If this machine fails, the server notices within 25 s, and another process can continue.
-    await connection.query(`select set_config('tcp_keepalives_idle', '10', false),
-      set_config('tcp_keepalives_interval', '5', false), set_config('tcp_keepalives_count', '3', false)`);
-    await prepare(connection, table, () => this.#columns());
+  /** Waits until no other process does the work. Undefined if `close` is called before that. */
+  async #begin(): Promise<Progress | undefined> {
+    const { name } = this.#table;
+    const { closing } = this.#run;
     // A row that another program keeps locked must not stop the copy without a message.
-    await connection.query("set lock_timeout = '5s'");
-    while (!(await lockTable(connection, table)) && !signal.aborted) {
-      const { template, position } = await this.#progress(connection);
+    await this.#connection.query("set lock_timeout = '5s'");
+    while (!(await lockTable(this.#connection, name))) {
+      if (closing.aborted) return undefined;
+      const { template, position } = await this.#progress();
       if (position !== undefined && template !== this.#key())
-        throw new Error(`another writeBehind for ${table} has other fields; waiting until it ends`);
-      await pause(standbyMs, signal);
+        throw new Error(`another writeBehind for ${name} has other fields; waiting until it ends`);
+      await pause(standbyMs, closing);
     }
-    const stored = await this.#progress(connection);
+    const stored = await this.#progress();
     const completeMs = stored.template === this.#key() ? stored.completeMs : undefined;
     this.#isSynced = completeMs !== undefined;
     this.#run.completeMs = completeMs ?? this.#run.completeMs;
     return stored;
   }
 
-  async #progress(connection: Connection): Promise<Progress> {
-    const { rows } = await connection.query(
-      `select template, position, extract(epoch from complete_at)::float8 * 1000 as "completeMs"
-        from tuplet_write_behind where name = $1`,
-      [this.#table],
+  async #progress(): Promise<Progress> {
+    const { rows } = await this.#connection.query(
+      `select template, position, ${progressColumns} from tuplet_write_behind where name = $1`,
+      [this.#table.name],
     );
     return Object.fromEntries(Object.entries(rows[0] ?? {}).filter(([, value]) => value !== null));
   }
 
-  /** Reads events, and stores them at the same time. */
-  async #follow(connection: Connection, from: string | undefined): Promise<void> {
-    const { signal } = this.#run;
-    if (signal.aborted) return;
+  /** Reads events, and stores them at the same time. Resolves with the stored position. */
+  async #follow(
+    from: string | undefined,
+    span: 'until closed' | 'until synced',
+  ): Promise<string | undefined> {
+    const isFlush = span === 'until synced';
+    const signal = isFlush ? this.#run.signal : this.#run.closing;
+    if (signal.aborted) return from;
     const events = this.#space.notify(this.#mapping.template, {
       from: from ?? 'all',
+      sync: isFlush,
     }) as Subscription<unknown[], EventKind | SyncKind>;
     const end = (): unknown => events.return();
     signal.addEventListener('abort', end);
@@ -273,10 +293,13 @@ class Writer {
     const step: Event[] = [];
     let failure: { readonly error: unknown } | undefined;
     let storing: Promise<void> | undefined;
+    let storedMs = performance.now();
+    const isRetryDue = (): boolean => !signal.aborted && performance.now() >= this.#retryAtMs;
     const store = async (): Promise<void> => {
       try {
-        do await this.#store(connection, waiting.splice(0), position, events.silentMs);
-        while (waiting.length > 0);
+        do await this.#store(waiting.splice(0), position, events.silentMs);
+        while (waiting.length > 0 || isRetryDue());
+        storedMs = performance.now();
         storing = undefined;
       } catch (error) {
         failure = { error };
@@ -284,20 +307,24 @@ class Writer {
       }
     };
     const timer = setInterval(() => {
-      if (storing !== undefined) return;
+      const isIdle = performance.now() - storedMs >= idleMs - retryMs;
+      if (storing !== undefined || !(isIdle || isRetryDue())) return;
       position = events.position;
       storing = store();
-    }, idleMs);
+    }, retryMs);
+    let isFlushed = false;
     try {
       for await (const event of events) {
         // All tuples follow, so the earlier events do not matter.
         if (event.kind === 'restarted') waiting = [];
         step.push(event);
         // The position changes with the last event of an atomic step.
-        if (events.position === position) continue;
+        if (events.position === position && event.kind !== 'synced') continue;
         position = events.position;
         waiting.push(...step.splice(0));
         storing ??= store();
+        isFlushed = isFlush && event.kind === 'synced';
+        if (isFlushed) break;
         if (waiting.length >= waitingMax) await storing;
       }
     } finally {
@@ -306,36 +333,62 @@ class Writer {
       await storing;
     }
     if (failure !== undefined) throw failure.error;
+    if (isFlush && !isFlushed) throw new Error(clientClosed);
+    return position;
   }
 
-  /** Changes the rows of all tuples in these events, and stores the position after them. */
+  /** Changes the rows of all tuples in these events, tries others again, and stores the position after the events. */
   async #store(
-    connection: Connection,
     events: readonly Event[],
     position: string | undefined,
     silentMs: number,
   ): Promise<void> {
-    const table = this.#table;
-    const rows = this.#rows(connection);
-    // Deferred constraints would otherwise reject the whole batch at the end.
-    await connection.query('begin; set constraints all immediate');
+    const changedMs = events.at(-1)?.at?.toMilliseconds() ?? Date.now() - silentMs;
+    const rows = await this.#beginBatch();
     if (events[0]?.kind === 'restarted') {
       this.#isSynced = false;
+      this.#unconverted.clear();
       await rows.beginCopy();
     }
     await this.#change(rows, events);
     if (events.some(({ kind }) => kind === 'synced')) {
       this.#isSynced = true;
+      this.#retryAtMs = 0;
+      this.#told = undefined;
       await rows.endCopy();
     }
-    const changedMs = events.at(-1)?.at?.toMilliseconds() ?? Date.now() - silentMs;
-    await connection.query(
-      `insert into tuplet_write_behind values ($1, $2, $3, to_timestamp($4)) on conflict (name) do update
-        set (template, position, complete_at) = row(excluded.template, excluded.position, excluded.complete_at)`,
-      [table, this.#key(), position, this.#isSynced ? changedMs / 1_000 : null],
+    const changed = [...rows.behind.keys()];
+    const hasCaughtUp = performance.now() >= this.#retryAtMs && (await this.#retry(rows));
+    const answer = await this.#connection.query(
+      `insert into tuplet_write_behind values ($1, $2, $3, case when $5 then
+          least(to_timestamp($4), (select min(at) from tuplet_rejected where name = $1)) end)
+        on conflict (name) do update
+        set (template, position, complete_at) = row(excluded.template, excluded.position, excluded.complete_at)
+        returning ${progressColumns}`,
+      [this.#table.name, this.#key(), position, changedMs / 1_000, this.#isSynced],
     );
-    await connection.query('commit');
-    if (this.#isSynced) this.#run.completeMs = changedMs;
+    await this.#connection.query('commit');
+    const { completeMs, isBehind } = (answer.rows[0] ?? {}) as Progress;
+    this.#run.completeMs = completeMs ?? this.#run.completeMs;
+    if (events.length > 0 || hasCaughtUp) this.#run.progressed();
+    this.#retryAtMs = isBehind
+      ? Math.min(this.#retryAtMs, performance.now() + retryMs)
+      : Number.POSITIVE_INFINITY;
+    if (!isBehind) this.#told = undefined;
+    this.#report(rows, this.#told === undefined ? [...rows.behind.keys()] : changed);
+  }
+
+  /** Begins a transaction. The table can have been altered since the last one, but not during this one. */
+  async #beginBatch(): Promise<Rows> {
+    // Deferred constraints would otherwise reject the whole batch at the end.
+    await this.#connection.query(`begin isolation level read committed; set constraints all immediate;
+      lock table ${this.#table.sql} in row exclusive mode`);
+    const table = await inspect(this.#connection, this.#table, this.#mapping);
+    if (table.storage !== this.#table.storage)
+      throw new Error(
+        `the table ${table.name} was truncated or rewritten; copying all tuples again`,
+      );
+    return this.#rows(table);
   }
 
   async #change(rows: Rows, events: readonly Event[]): Promise<void> {
@@ -348,56 +401,78 @@ class Writer {
       last.delete(key);
       last.set(key, event);
     }
-    await this.#changeAtOnce(rows, [...last]);
+    await rows.change([...last].map((each) => this.#convert(each)));
     // Two rows can only swap a unique value step by step.
-    const again = keyed.filter(([key]) => rows.rejected.has(key));
-    if (again.length > rows.rejected.size)
-      for (const each of again) await this.#changeAtOnce(rows, [each]);
+    const again = keyed.filter(([key]) => rows.behind.has(key));
+    if (again.length > rows.behind.size)
+      for (const each of again) await rows.change([this.#convert(each)]);
   }
 
-  /** Each key can occur once. */
-  async #changeAtOnce(rows: Rows, events: readonly KeyedEvent[]): Promise<void> {
-    const failures = new Map<RowChange, unknown>();
-    const changes = events.map(([key, event]): RowChange => {
-      const { tuple = [] } = event;
-      const removal = { key, row: undefined, content: tuple };
-      try {
-        const row = isThere(event) ? this.#mapping.row(tuple) : undefined;
-        return row === undefined
-          ? removal
-          : { ...removal, row: { ...row, ...this.#mapping.key(tuple) } };
-      } catch (error) {
-        failures.set(removal, error);
-        return removal;
-      }
+  #convert([key, event]: KeyedEvent): RowChange {
+    const { tuple = [] } = event;
+    this.#unconverted.delete(key);
+    try {
+      const row = isThere(event) ? this.#mapping.row(tuple) : undefined;
+      if (row === undefined) return { key, row };
+      return { key, row: { ...JSON.parse(jsonOf(row)), ...JSON.parse(key) } };
+    } catch (error) {
+      this.#unconverted.set(key, event);
+      return { key, row: JSON.parse(jsonOf({ tuple })), failure: reasonOf(error) };
+    }
+  }
+
+  /** Tries some rows again that are behind. Resolves with whether one has caught up: the next ones then follow at once. */
+  async #retry(rows: Rows): Promise<boolean> {
+    const due = (await rows.due()).map((change) => {
+      const event = this.#unconverted.get(change.key);
+      return event === undefined ? change : this.#convert([change.key, event]);
     });
-    await rows.change(changes);
-    for (const [change, error] of failures) await rows.reject(change, error);
+    await rows.change(due);
+    const hasCaughtUp = due.some(({ key }) => !rows.behind.has(key));
+    this.#retryAtMs = hasCaughtUp ? 0 : performance.now() + retryMs;
+    return hasCaughtUp;
   }
 
-  #rows(connection: Connection): Rows {
-    return new Rows(connection, this.#table, this.#mapping.keyColumns);
+  /** Reports the first of these keys that is behind for a new reason. */
+  #report({ behind }: Rows, keys: readonly string[]): void {
+    const key = keys.find((each) => behind.has(each) && behind.get(each) !== this.#told);
+    if (key === undefined) return;
+    this.#told = behind.get(key);
+    const { name } = this.#table;
+    const message = `the row ${key} of ${name} is behind, and will be tried again: ${this.#told}. To list all such rows: select id, reason from tuplet_rejected where name = '${name}'`;
+    this.#run.report(new Error(message));
   }
 
-  /** With another template, key or columns, the copy must begin again. */
+  #rows(table: Table): Rows {
+    return new Rows(this.#connection, table, this.#mapping.keyColumns);
+  }
+
+  /** With another template, key, columns or storage, the copy must begin again. */
   #key(): string {
     const { template, keyColumns, columns = [] } = this.#mapping;
-    return `${Buffer.from(templateBytes(template)).toString('base64')} ${keyColumns} ${columns}`;
+    const bytes = Buffer.from(templateBytes(template)).toString('base64');
+    return `${bytes} ${keyColumns} ${columns} ${this.#table.storage}`;
   }
+}
 
-  /** The columns of a table for these tuples. */
-  async #columns(): Promise<string> {
-    const tuple = await this.#space.readIfExists(this.#mapping.template);
-    const row = tuple && this.#mapping.row(tuple as unknown[]);
-    const columns = Object.entries(row ?? {}).map(
-      ([name, value]) => `${quoted(name)} ${typeOf(value)}`,
-    );
-    const { keyColumns } = this.#mapping;
-    const all = columns.length > 0 ? columns : ['…'];
-    return keyColumns[0] === idColumn
-      ? `${idColumn} bigint primary key, ${all.join(', ')}`
-      : `${all.join(', ')}, primary key (${keyColumns.map(quoted).join(', ')})`;
-  }
+/** Selects parts of `Progress` for the table in the first parameter. */
+const progressColumns = `extract(epoch from complete_at)::float8 * 1000 as "completeMs",
+  exists (select from tuplet_rejected where name = $1) as "isBehind"`;
+
+const clientClosed = 'the client was closed first; await close() of the write-behind before that';
+
+/** The columns of a table for these tuples. */
+async function columnsFor(space: Space, mapping: Mapping): Promise<string> {
+  const tuple = await space.readIfExists(mapping.template);
+  const row = tuple && mapping.row(tuple as unknown[]);
+  const columns = Object.entries(row ?? {}).map(
+    ([name, value]) => `${quoted(name)} ${typeOf(value)}`,
+  );
+  const { keyColumns } = mapping;
+  const all = columns.length > 0 ? columns : ['…'];
+  return keyColumns[0] === idColumn
+    ? `${idColumn} bigint primary key, ${all.join(', ')}`
+    : `${all.join(', ')}, primary key (${keyColumns.map(quoted).join(', ')})`;
 }
 
 function isThere(event: Event): boolean {

@@ -6,6 +6,12 @@ import { join } from 'node:path';
 
 const installed = '/usr/lib/postgresql';
 
+/** The program itself. Debian's wrapper on the PATH takes longer to start than a query to run. */
+function pathOf(command: string): string {
+  const [version = ''] = readdirSync(installed).sort().reverse();
+  return join(installed, version, 'bin', command);
+}
+
 /** A database server in a temporary folder. It can be killed and started again. */
 export class Postgres {
   /** The environment of its clients. */
@@ -49,13 +55,11 @@ export class Postgres {
   psql(...args: readonly string[]): string {
     const options = ['--no-psqlrc', '-qAt', '--set=ON_ERROR_STOP=1', ...args];
     const env = { ...process.env, ...this.env };
-    return execFileSync('psql', options, { env, encoding: 'utf8' }).trim();
+    return execFileSync(pathOf('psql'), options, { env, encoding: 'utf8' }).trim();
   }
 
   #run(command: string, ...args: readonly string[]): void {
-    const [version = ''] = readdirSync(installed).sort().reverse();
-    const path = join(installed, version, 'bin', command);
     const options = { ...this.#user, cwd: this.#folder, stdio: 'ignore' } as const;
-    execFileSync(path, ['-D', join(this.#folder, 'data'), ...args], options);
+    execFileSync(pathOf(command), ['-D', join(this.#folder, 'data'), ...args], options);
   }
 }

@@ -5,20 +5,21 @@ import {
   type Claim,
   type Client,
   connect,
+  type Matcher,
   t as m,
   metaOf,
   type Space,
   Timestamp,
   type TransactionFunction,
 } from '@tuplet/client';
-import { load, pump, type Transfer, writeBehind } from '@tuplet/postgres';
+import { type ColumnOptions, load, pump, type Transfer, writeBehind } from '@tuplet/postgres';
 import parallel, { type ExecutionContext } from 'ava';
 import { Pool } from 'pg';
 import { type RealTimeNode, startRealTimeNode } from 'tuplet/test/example';
 import { Postgres } from './postgres.ts';
 
 // The server runs in this process, and each call of `psql` blocks it. Tests that run at the same time
-// would use up each other's timeouts.
+// would use up each other's timeouts. Only those at the end do, which use no `psql` and wait for retries.
 const test = parallel.serial;
 
 const hourMs = 3_600_000;
@@ -32,7 +33,7 @@ test.before(async () => {
   postgres = new Postgres();
   node = await startRealTimeNode(undefined, 4);
   client = await connect(node.url);
-  database = new Pool({ host: postgres.env['PGHOST'] ?? '', user: 'postgres' });
+  database = new Pool({ host: postgres.env['PGHOST'] ?? '', user: 'postgres', max: 40 });
 });
 test.after.always(async () => {
   await client.close();
@@ -205,7 +206,10 @@ test('a write-behind continues after the last stored change, and begins again fo
       $$ begin new.writes = coalesce(old.writes, 0) + 1; return new; end $$;
     create trigger counted before insert or update on kept for each row execute function counted()`);
   const start = (space: Space, tag: string): Transfer =>
-    writeBehind(space, [tag, m.int], { ...{ database, table: 'kept' }, row: ([, n]) => ({ n }) });
+    writeBehind(space, [tag, m.int], {
+      ...{ database, table: 'kept', allow: ['counted'] },
+      row: ([, n]) => ({ n }),
+    });
   const rows = "select string_agg(n || 'x' || writes, ' ' order by n) from kept";
   await one.writeMany([
     ['a', 1],
@@ -245,7 +249,7 @@ test('a change is copied again if its transaction is lost', async (t) => {
   await space.write(['n', 1]);
   const failures: unknown[] = [];
   await using copying = writeBehind(space, ['n', m.int], {
-    ...{ database, table: 'torn', onFailure: (error) => failures.push(error) },
+    ...{ database, table: 'torn', allow: ['tear'], onFailure: (error) => failures.push(error) },
     row: ([, n]) => ({ n }),
   });
   await until(t, 'select n::text from torn', '1');
@@ -309,13 +313,13 @@ test('rows that the database or the program rejects are listed with the reason, 
   postgres.sql('create table checked (tuple_id bigint primary key, n int check (n < 100))');
   await space.writeMany([1, 100, 'text', 'a\0b', 2].map((n) => ['n', n]));
   await using copying = writeBehind(space, ['n', m.any], {
-    ...{ database, table: 'checked' },
+    ...{ database, table: 'checked', onFailure: () => {} },
     row: ([, n]) => {
       if (n === 2) throw new Error('no 2');
       return { n };
     },
   });
-  const rejected = `select string_agg(content ->> 1 || ': ' || reason, E'\\n' order by id::bigint)
+  const rejected = `select string_agg(coalesce(content ->> 'n', content #>> '{tuple,1}') || ': ' || reason, E'\\n' order by id::bigint)
     from tuplet_rejected where name = 'checked' and content::text not like '%u0000%'`;
   const rows = "select string_agg(n::text, ' ' order by n) from checked";
   const check = 'new row for relation "checked" violates check constraint "checked_n_check"';
@@ -328,7 +332,8 @@ test('rows that the database or the program rejects are listed with the reason, 
   await until(t, rows, '1 99');
   // This row was there, and its new content is rejected.
   await space.increment(['n', 1], 1, 99);
-  await until(t, rows, '99');
+  await until(t, rejected, `100: ${check}\n2: no 2`);
+  t.is(await answerTo(rows), '1 99');
   await copying.close();
 });
 
@@ -352,7 +357,7 @@ test('a row that is too large for an index, or no JSON, does not stop the others
   const random = randomBytes(9_000).toString('base64');
   await space.writeMany([random, 'circular', 'short'].map((text) => ['t', text]));
   await using copying = writeBehind(space, ['t', m.string], {
-    ...{ database, table: 'indexed' },
+    ...{ database, table: 'indexed', onFailure: () => {} },
     row: ([, text]) => {
       const row: Record<string, unknown> = { text };
       if (text === 'circular') row['text'] = row;
@@ -397,8 +402,9 @@ test('a pump writes the tuples of all rows in order, except those that the serve
     update lines set text = repeat('x', 2000000) where id = 120;
     update lines set text = repeat('x', 900000) where id between 130 and 134;
     update lines set text = 'wrong' where id = 200`);
+  const failures: unknown[] = [];
   await using moving = pump(space, {
-    ...{ database, table: 'lines' },
+    ...{ database, table: 'lines', onFailure: (error) => failures.push(error) },
     tuple: ({ id, text }: { id: number; text: string }) => {
       if (text === 'wrong') throw new Error('it is wrong');
       return ['line', id, text];
@@ -415,6 +421,7 @@ test('a pump writes the tuples of all rows in order, except those that the serve
   const reasons = `select id, reason from tuplet_rejected where name = 'lines' order by id`;
   t.regex(postgres.sql(reasons), /^120\|.* limit 1048576.*\n200\|it is wrong$/);
   t.true(moving.lagMs < 60_000);
+  t.regex(failures.join(), /moved the row 200 of lines to tuplet_rejected: it is wrong/);
   postgres.sql(`insert into lines (id, text) values (200, 'wrong')`);
   await until(t, `select count(*)::text from tuplet_rejected where name = 'lines'`, '3');
 });
@@ -426,7 +433,7 @@ test('a pump rejects a row whose unique key exists, and replaces no record', asy
   postgres.sql(`create table users (id serial primary key, tuple jsonb not null);
     insert into users (tuple) values
       ('["user", "bob", 1]'), ('["user", "ann", 2]'), ('["user", "bob", 3]'), ('["user"]'), ('["user", "cy", 5]')`);
-  await using _ = pump(space, { database, table: 'users' });
+  await using _ = pump(space, { database, table: 'users', onFailure: () => {} });
   await until(t, 'select count(*)::text from users', '0');
   const users = await space.getMany('user', ['ann', 'bob', 'cy']);
   t.deepEqual(
@@ -541,7 +548,7 @@ test('an existing table is loaded once, and written behind by key', async (t) =>
   );
   const versions = "select string_agg(xmin::text, '') from seats where id in (1, 600)";
   const untouched = await answerTo(versions);
-  await using _ = writeBehind(space, Seat, options);
+  await using _ = writeBehind(space, Seat, { ...options, onFailure: () => {} });
   const rows = `select string_agg(concat_ws(':', id, price, code), ' ' order by id)
     from seats where id not between 5 and 600`;
   await until(t, rows, '1:1:c1 2:20:c2 4:4:c4 601:601:new');
@@ -617,7 +624,7 @@ test('a row that a foreign key keeps is rejected, and the others continue', asyn
   );
   await load(space, Seat, options);
   await space.cancel(Seat.where());
-  await using _ = writeBehind(space, Seat, options);
+  await using _ = writeBehind(space, Seat, { ...options, onFailure: () => {} });
   await until(t, 'select count(*) from referenced', '1');
   t.is(await answerTo("select id from tuplet_rejected where name = 'referenced'"), '1');
 });
@@ -776,9 +783,11 @@ test('two rows swap a unique value, and each outage is reported', async (t) => {
   const rows = "select string_agg(price::text, ' ' order by id) from swapped where id < 3";
   const other = await database.connect();
   t.teardown(() => other.release());
-  for (const [first, second] of [
-    [2, 1],
-    [1, 2],
+  const cancel = `select pg_cancel_backend(pid) from pg_stat_activity where wait_event_type = 'Lock'`;
+  for (const [first, second, outage] of [
+    [2, 1, /user request/],
+    [1, 2, /user request/],
+    [2, 1, /lock timeout/],
   ] as const) {
     // The lock collects the changes in one batch.
     await other.query('begin; select from swapped where id = 3 for update');
@@ -786,7 +795,10 @@ test('two rows swap a unique value, and each outage is reported', async (t) => {
     await space.put(Seat({ id: 1, price: 1_000 }));
     await space.put(Seat({ id: 2, price: second }));
     await space.put(Seat({ id: 1, price: first }));
-    while (!failures.splice(0).some((error) => /lock timeout/.test(String(error)))) await pause(20);
+    while (!failures.splice(0).some((error) => outage.test(String(error)))) {
+      if (outage.test('user request')) await database.query(cancel);
+      await pause(20);
+    }
     await other.query('commit');
     await until(t, rows, `${first} ${second}`);
   }
@@ -841,4 +853,344 @@ test('a load fills the other tuples while a worker has claimed one', async (t) =
   t.truthy(await space.read(Coded.where({ id: 401, code: 'c401' }), { waitMs: 60_000 }));
   await claim.release();
   t.is(await loading, 600);
+});
+
+/** A new space with the tag `item`, and options that collect the messages of failures. */
+async function withItems<Key, Value>(
+  table: string,
+  sql: string,
+  id: Matcher<Key>,
+  value: Matcher<Value>,
+) {
+  const [space] = await Promise.all([newSpace(table), database.query(sql)]);
+  const fields = { id: id as Matcher<unknown>, value: m.nullable(value as Matcher<unknown>) };
+  const Item = await space.define('item', { fields, key: 'id', unique: true });
+  const failures: string[] = [];
+  const onFailure = (error: unknown): unknown => failures.push((error as Error).message);
+  const options = { database, table, onFailure };
+  /** Resolves when the table has all earlier changes. */
+  const flush = (more?: Partial<ColumnOptions>): Promise<void> =>
+    writeBehind(space, Item, { ...options, ...more }).close();
+  const rows = (): Promise<unknown> =>
+    answerTo(`select string_agg(concat(id, ':', value), ' ' order by id) from ${table}`);
+  return { space, Item, options, failures, flush, rows };
+}
+
+const behindIn = (table: string): string =>
+  `select coalesce(string_agg(id, ' ' order by id), '') from tuplet_rejected where name = '${table}'`;
+
+/** What is created beside the table `t (id int primary key)`, and what the error must name. */
+const unsafe: readonly (readonly [sql: string, message: RegExp])[] = [
+  ['alter table t add value money', /column value has the type money/],
+  [
+    'create type text as (a int); alter table t add value unsafe.text',
+    /value has the type unsafe.text/,
+  ],
+  ['create domain d as xml; alter table t add value d[]', /value has the type unsafe.d\[\]/],
+  ['alter table t add value int generated always as (1) stored', /column value is generated/],
+  ['alter table t add value int generated always as identity', /column value is generated/],
+  ['alter table t set unlogged', /t is unlogged/],
+  ['create table child () inherits (t)', /table child inherits/],
+  ['alter table t rename to u; create view t as table u', /t is a view/],
+  ['create rule quiet as on insert to t do instead nothing', /rule quiet/],
+  ['alter table t add parent int references t on delete cascade', /foreign key t_parent_fkey/],
+  [
+    'alter table t enable row level security; create policy mine on t using (id > 0)',
+    /policies: mine/,
+  ],
+  [
+    `drop table t; create table t (id int) partition by hash (id);
+      create table part partition of t for values with (modulus 1, remainder 0);
+      create trigger odd before update on part for each row execute function suppress_redundant_updates_trigger()`,
+    /trigger odd .* allow: \['odd'\]/,
+  ],
+];
+
+parallel('load and writeBehind refuse by name what could change a row unnoticed', async (t) => {
+  const sql = 'create table safe (id int, value int); create user guest';
+  const { space, Item, flush } = await withItems('safe', sql, m.int, m.int);
+  await flush();
+  const guest = new Pool({
+    host: postgres.env['PGHOST'] ?? '',
+    user: 'guest',
+    database: 'postgres',
+  });
+  t.teardown(() => guest.end());
+  const options = { database: guest, table: 'unsafe.t' };
+  for (const [change, message] of unsafe) {
+    await database.query(`drop schema if exists unsafe cascade; create schema unsafe;
+      set local search_path = unsafe; create table t (id int primary key); ${change};
+      grant usage on schema unsafe to guest`);
+    await t.throwsAsync(load(space, Item, options), { message });
+    await t.throwsAsync(writeBehind(space, Item, options).done, { message });
+  }
+});
+
+const noon = new Timestamp(43_200);
+/** The type of a column, a value that it stores, and one that it would change. */
+const columnTypes: readonly (readonly [string, unknown, unknown])[] = [
+  ['numeric(5, 2)', 1.5, 1.005],
+  ['numeric(30, 2)', '12345678901234567890.1', '12345678901234567890.123'],
+  ['int', '7', '007'],
+  ['real', 0.1, 0.123456789],
+  ['float8', 1e23, 2n ** 53n + 1n],
+  ['varchar(3)', 'ab ', 'abc '],
+  ['char(3)', 'abc', 'ab'],
+  ['boolean', true, 'yes'],
+  ['uuid', 'a'.repeat(32).replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-'), 'A'.repeat(32)],
+  ['timestamptz', new Timestamp(-2e9, 1_000), new Timestamp(1, 1)],
+  ['timestamptz(0)', '2027-01-01T10:00:00+02:00', new Timestamp(1, 500_000_000)],
+  ['timestamp', noon, '2027-01-01T10:00:00+02:00'],
+  ['date', new Timestamp(0), noon],
+  ['cents[]', [[1.25], [null]], [1.255]],
+  ['bytea', new Uint8Array([0, 255]), 'abc'],
+  ['mood', 'good', 'bad'],
+];
+
+parallel(
+  'a value that its column would change is behind, with any settings of the session',
+  async (t) => {
+    const space = await newSpace('exact');
+    await database.query(`create domain cents as numeric(5, 2); create type mood as enum ('good');
+    create table exact (tuple_id bigint primary key, ${columnTypes.map(([type], at) => `c${at} ${type}`)})`);
+    const settings = [
+      'timezone=Europe/Amsterdam',
+      'datestyle=German',
+      'extra_float_digits=-5',
+      'bytea_output=escape',
+    ];
+    const options = settings.map((each) => `-c ${each}`).join(' ');
+    const odd = new Pool({ host: postgres.env['PGHOST'] ?? '', user: 'postgres', options });
+    t.teardown(() => odd.end());
+    const tuples = columnTypes.flatMap(([, ...values], at) =>
+      values.map((value) => ['v', at, value]),
+    );
+    const ids = await space.writeMany(tuples as never);
+    await writeBehind(space, ['v', m.int, m.any], {
+      ...{ database: odd, table: 'exact', onFailure: () => {} },
+      row: ([, at, value]) => ({ [`c${at}`]: value }),
+    }).close();
+    const list = "select string_agg(tuple_id::text, ' ' order by tuple_id) from exact";
+    t.is(await answerTo(list), ids.filter((_, at) => at % 2 === 0).join(' '));
+    const reasons =
+      "select array_agg(reason order by id::bigint) from tuplet_rejected where name = 'exact'";
+    const all = (await answerTo(reasons)) as string[];
+    t.deepEqual(
+      [all.length, all[0]],
+      [columnTypes.length, 'column c0 would hold "1.01" instead of 1.005'],
+    );
+  },
+);
+
+parallel(
+  'a key that the table folds never changes or deletes the row of another key',
+  async (t) => {
+    await database.query('create extension citext');
+    const uuid = 'aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa';
+    for (const [type, key, ...others] of [
+      ['uuid', uuid, uuid.toUpperCase(), 'no uuid'],
+      ['citext', 'ann', 'Ann'],
+      ['numeric', '1', '1.0'],
+      ['date', '2027-01-01', '2027-01-01T00:00:00Z'],
+    ] as const) {
+      const table = `folded_${type}`;
+      const sql = `create table ${table} (id ${type} primary key, value int)`;
+      const { space, Item, flush, rows } = await withItems(table, sql, m.string, m.int);
+      await space.writeMany([key, ...others].map((id, value) => Item({ id, value })));
+      await flush();
+      t.is(await answerTo(behindIn(table)), others.join(' '));
+      for (const id of others) await space.delete(Item, id);
+      await flush();
+      t.deepEqual([await rows(), await answerTo(behindIn(table))], [`${key}:0`, '']);
+    }
+  },
+);
+
+parallel(
+  'a column keeps its value if the tuple lacks its field, and a null is written',
+  async (t) => {
+    const sql = "create table noted (id int primary key, value int, note text default 'new')";
+    const { space, Item, options, flush } = await withItems('noted', sql, m.int, m.int);
+    await space.writeMany([1, 2, 3].map((id) => Item({ id, value: 0 })));
+    await flush();
+    await database.query("update noted set note = 'kept'");
+    const fields = { id: m.int, value: m.nullable(m.int), note: m.nullable(m.oneOf('kept')) };
+    const Noted = await space.define('item', { fields, key: 'id', unique: true, version: 2 });
+    await space.put(Item({ id: 1, value: 1 }));
+    await space.put(Noted({ id: 2, value: 2, note: null }));
+    await space.writeMany([Item({ id: 4, value: 4 }), Noted({ id: 5, value: 5, note: null })]);
+    await writeBehind(space, Noted, options).close();
+    const rows = "select string_agg(concat_ws(':', value, note), ' ' order by id) from noted";
+    t.is(await answerTo(rows), '1:kept 2 0:kept 4:new 5');
+    // This load fills the first notes, fails at 'new', and leaves nulls where tuples had no field.
+    await t.throwsAsync(load(space, Noted, options), { message: /{"id":4}/ });
+    await t.throwsAsync(writeBehind(space, Noted, options).done, { message: /not complete/ });
+    await database.query("update noted set note = 'kept' where id = 4");
+    await load(space, Noted, options);
+    await writeBehind(space, Noted, options).close();
+    t.is(await answerTo(rows), '1:kept 2 0:kept 4:kept 5');
+  },
+);
+
+parallel(
+  'a domain that must not be null blocks no change, and close copies the last ones',
+  async (t) => {
+    const sql = `create domain email as text not null default 'none';
+    create table domains (id serial primary key, value email, other email); insert into domains values (1, 'a'), (2, 'b')`;
+    const { space, Item, options, failures, rows } = await withItems(
+      'domains',
+      sql,
+      m.int,
+      m.string,
+    );
+    await load(space, Item, options);
+    const writing = writeBehind(space, Item, options);
+    await space.put(Item({ id: 2, value: 'c' }));
+    await until(t, 'select value from domains where id = 2', 'c');
+    await space.writeMany(
+      Array.from({ length: 1_000 }, (_, at) => Item({ id: 3 + at, value: 'x' })),
+    );
+    await space.cancel(Item.where({ id: m.between(3, 1_001) }));
+    await space.delete(Item, 1);
+    await writing.close();
+    t.deepEqual([await rows(), failures], ['2:c 1002:x', []]);
+  },
+);
+
+parallel(
+  'a row that is behind is reported, and tried again until it is written or replaced',
+  async (t) => {
+    const sql = `create table months (id int, value int) partition by list (value);
+    create table months_1 partition of months for values in (1)`;
+    const { space, Item, options, failures, flush, rows } = await withItems(
+      'months',
+      sql,
+      m.int,
+      m.int,
+    );
+    await space.writeMany([2, 2, 2, 2, 1].map((value, id) => Item({ id, value })));
+    await flush();
+    const closedMs = Date.now();
+    t.regex(
+      failures.splice(0).join(),
+      /{"id":0} of months is behind.* no partition .* tuplet_rejected/,
+    );
+    await using writing = writeBehind(space, Item, options);
+    await space.put(Item({ id: 1, value: 1 }));
+    await space.delete(Item, 2);
+    await until(t, behindIn('months'), '0 3');
+    while (failures.length === 0) await pause(20);
+    t.true(Date.now() - closedMs <= writing.lagMs);
+    await database.query('create table months_2 partition of months for values in (2)');
+    await until(t, behindIn('months'), '');
+    t.is(await rows(), '0:2 1:1 3:2 4:1');
+    while (Date.now() - closedMs <= writing.lagMs) await pause(20);
+    t.is(failures.length, 1);
+  },
+);
+
+parallel(
+  'a tuple is converted again after `row` has failed, also by the next program',
+  async (t) => {
+    const space = await newSpace('thrown');
+    await database.query('create table thrown (tuple_id bigint primary key, value jsonb)');
+    await space.writeMany([0, 1, 2].map((at) => ['n', at]));
+    const values: unknown[] = [new Map(), new Date(Number.NaN), Promise.resolve()];
+    const start = (): Transfer =>
+      writeBehind(space, ['n', m.int], {
+        ...{ database, table: 'thrown', onFailure: () => {} },
+        row: ([, at]) => ({ value: values[at] }),
+      });
+    await using first = start();
+    await until(t, "select count(*) from tuplet_rejected where name = 'thrown'", '3');
+    values[0] = 0;
+    const rows = "select string_agg(value::text, ' ' order by tuple_id) from thrown";
+    await until(t, rows, '0');
+    await first.close();
+    values.splice(1, 2, 1, 2);
+    await start().close();
+    t.is(await answerTo(rows), '0 1 2');
+  },
+);
+
+parallel(
+  'a write-behind notices if its table is altered, or an allowed trigger changes a row',
+  async (t) => {
+    const sql = `create table altered (id int primary key, value numeric);
+    create function meddle() returns trigger language plpgsql as $$ begin
+      if tg_op = 'DELETE' or new.value = 4 then return null; end if;
+      new.value = least(new.value, 2); return new; end $$`;
+    const { space, Item, options, failures, flush, rows } = await withItems(
+      'altered',
+      sql,
+      m.int,
+      m.number,
+    );
+    const { done } = writeBehind(space, Item, options);
+    const refused = t.throwsAsync(done, { message: /trigger meddle/ });
+    await space.put(Item({ id: 1, value: 1 }));
+    await until(t, 'select count(*) from altered', '1');
+    await database.query('truncate altered');
+    await space.put(Item({ id: 2, value: 2 }));
+    await until(t, 'select count(*) from altered', '2');
+    t.regex(failures.join(), /altered was truncated/);
+    await database.query(
+      'create trigger meddle before insert or update or delete on altered for each row execute function meddle()',
+    );
+    await space.writeMany([3, 4].map((id) => Item({ id, value: id })));
+    await refused;
+    await space.delete(Item, 1);
+    await flush({ allow: ['meddle'] });
+    t.deepEqual([await rows(), await answerTo(behindIn('altered'))], ['1:1 2:2', '1 3 4']);
+  },
+);
+
+parallel('close rejects if it cannot copy the last changes', async (t) => {
+  const sql = 'create table unflushed (id int, value int)';
+  const { space, Item, options } = await withItems('unflushed', sql, m.int, m.int);
+  const down = new Pool({ host: '/nonexistent' });
+  const writing = writeBehind(space, Item, { ...options, database: down });
+  await t.throwsAsync(writing.close(), { message: /may not be in the table yet.*ENOENT/ });
+});
+
+parallel('a table can have the name of a type, a keyword or a part of a query', async (t) => {
+  const sql = 'create schema "Shop"; create table names (id int, value int)';
+  const { space, Item, options, flush } = await withItems('names', sql, m.int, m.int);
+  await flush();
+  for (const [at, table] of ['point', 'order', 'gone', 'Shop.Given'].entries()) {
+    const name = `"${table.replace('.', '"."')}"`;
+    await database.query(`create table ${name} (id int primary key, repeated int, bad int);
+      insert into ${name} values (${at}, 1)`);
+    const mapped = { table, columns: { value: 'repeated' } };
+    t.is(await load(space, Item, { ...options, ...mapped }), 1);
+    // Another spelling names the same table.
+    t.is(
+      await load(space, Item, {
+        ...options,
+        ...mapped,
+        table: table.replace(/^\w+$/, 'public.$&'),
+      }),
+      0,
+    );
+    await space.put(Item({ id: at, value: 2 }));
+    await flush(mapped);
+    t.is(await answerTo(`select repeated from ${name} where id = ${at}`), 2);
+    await using _ = pump(space, { ...options, table, tuple: () => ['item'] });
+    await until(t, `select count(*) from ${name}`, '0');
+    t.like(await answerTo(`select content from tuplet_rejected where name = '${table}'`), {
+      repeated: 2,
+    });
+  }
+});
+
+parallel('a pump writes no row again that it cannot identify or delete', async (t) => {
+  const sql = `create table sticky (id int, tuple jsonb); insert into sticky values (1, '["sticky"]');
+    create rule keep as on delete to sticky do instead nothing`;
+  const { space, options, failures } = await withItems('sticky', sql, m.int, m.int);
+  await t.throwsAsync(pump(space, options).done, { message: /sticky needs a column id/ });
+  await database.query('alter table sticky add primary key (id)');
+  await using _ = pump(space, options);
+  while (failures.length === 0) await pause(20);
+  t.regex(failures.join(), /cannot delete the row 1 of sticky/);
+  t.is(await space.count(['sticky']), 1);
 });
