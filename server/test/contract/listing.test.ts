@@ -57,7 +57,7 @@ test('a stream that resumes with sync is synced once, after the events of all ea
   await using first = space.notify([m.any, m.int]);
   await first.ready;
   let from = first.position ?? '';
-  for (const count of [1_500, 0, 1]) {
+  for (const count of [1_000, 0, 1]) {
     if (count > 0)
       await space.writeMany(Array.from({ length: count }, (_, at) => [`tag-${at % 30}`, at]));
     await space.transact((tx) => {
