@@ -13,6 +13,8 @@ const heartbeatTickMs = 1_000;
 const heartbeatMomentMs = 50;
 /** Default time after which a blocked event loop counts as hung, in ms. */
 const stallTimeoutDefaultMs = 60_000;
+/** A lease of so many stall timeouts outlasts each block that the thread would bridge. */
+const stallsPerLeaseMax = 10;
 
 /** The thread's input at the start. */
 export interface HeartbeatInput {
@@ -85,9 +87,9 @@ export class HeartbeatThread {
     this.#tickMs = Math.min(heartbeatTickMs, host.leaseMs / 10);
   }
 
-  /** Starts the thread if it is not running. Then the program can block the event loop. */
-  start(): void {
-    if (this.#thread !== undefined || this.#isClosed) return;
+  /** Starts the thread, unless it runs or is not needed. Then the program can block the event loop. */
+  start(stallTimeoutMs: number = stallTimeoutDefaultMs): void {
+    if (this.#thread !== undefined || this.#isClosed || !this.#isNeeded(stallTimeoutMs)) return;
     const { port1, port2: renewals } = new MessageChannel();
     const { security } = this.#host;
     const options = {
@@ -115,12 +117,18 @@ export class HeartbeatThread {
 
   /** Call this for each new claim. For `stallTimeoutMs` see ClaimOptions. */
   claimed(session: number, stallTimeoutMs: number = stallTimeoutDefaultMs): void {
+    if (!this.#isNeeded(stallTimeoutMs)) return;
     this.#stallTimeoutMs = Math.max(this.#stallTimeoutMs, stallTimeoutMs);
     // Tell the thread about a new session at once, because the handler may block the event loop
     // next.
     const isKnown =
       this.#thread === undefined || this.#leases.some((each) => each.session === session);
     if (this.#timer === undefined || !isKnown) this.#poll();
+  }
+
+  /** False for the clients of `tuplet/testing`, whose tests would spend most of their time on starting threads. */
+  #isNeeded(stallTimeoutMs: number): boolean {
+    return this.#host.leaseMs <= stallsPerLeaseMax * stallTimeoutMs;
   }
 
   /**
@@ -142,7 +150,7 @@ export class HeartbeatThread {
     this.#timer = setTimeout(() => this.#poll(), pauseMs).unref();
     const hasLasted = ({ oldestClaim }: Lease): boolean =>
       oldestClaim !== undefined && last.some((each) => each.oldestClaim === oldestClaim);
-    if (this.#leases.some(hasLasted)) this.start();
+    if (this.#leases.some(hasLasted)) this.start(this.#stallTimeoutMs);
   }
 
   #beat(): Beat {

@@ -171,7 +171,7 @@ export class StreamWorker implements Worker {
     host.workers.add(this);
     const allowed = host.onWorker?.(this);
     // The first handler may block the event loop at once.
-    host.heartbeatThread.start();
+    host.heartbeatThread.start(options.stallTimeoutMs);
     void Promise.resolve(allowed).then(() => this.stream.open());
   }
 

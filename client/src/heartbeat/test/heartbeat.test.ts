@@ -3,7 +3,7 @@ import { SessionService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { HeartbeatThread } from '../heartbeat.ts';
 
-// Serial, because both tests count the threads of this process.
+// Serial, because these tests count the threads of this process.
 test.serial(
   'the thread starts once a claim has lasted a moment, not because of many short ones',
   async (t) => {
@@ -62,6 +62,28 @@ test.serial(
     t.is(threads.length, 1);
   },
 );
+
+test.serial('no thread starts if the lease is far longer than any allowed block', async (t) => {
+  const heartbeatThread = new HeartbeatThread({
+    leaseMs: 3_600_000,
+    security: { tls: undefined },
+    addresses: () => ['127.0.0.1:1'],
+    leases: () => [],
+  });
+  t.teardown(() => heartbeatThread.close());
+  let threads = 0;
+  const count = (): void => {
+    threads += 1;
+  };
+  process.on('worker', count);
+  t.teardown(() => process.off('worker', count));
+  heartbeatThread.start();
+  await new Promise(setImmediate);
+  t.is(threads, 0);
+  heartbeatThread.start(3_600_000);
+  await new Promise(setImmediate);
+  t.is(threads, 1);
+});
 
 test('the main thread learns which leases the other thread has renewed', async (t) => {
   const { path, response } = SessionService.methods.keepSession;
