@@ -18,9 +18,9 @@ import {
   testSpace,
 } from '../src/core/partition-leader/test/testing-bed.ts';
 import type { Command } from '../src/schema/gen/log.ts';
-import type { SimOperation } from '../test/coordination/client.ts';
 import { repositoryRoot } from '../test/repository.ts';
 import { Scene, sessions } from './scene.ts';
+import type { SimOperation } from './scene-client.ts';
 
 const leaseMs = 10_000;
 
@@ -39,14 +39,10 @@ function operationIn(
     partitions: partitions as readonly PartitionId[],
     query: query(template('job', any)),
     change: undefined,
-    calls: 0,
     state: 'idle',
     isWaitEnded: false,
-    isCancelled: false,
     gateway: undefined,
-    answer: undefined,
     tuple: undefined,
-    emptySeen: new Set(),
     ...more,
   };
 }

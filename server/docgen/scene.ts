@@ -8,7 +8,6 @@ import {
   type PartitionId,
   type RouterId,
   type SessionId,
-  type Term,
   type TimestampMs,
   type TupleId,
 } from '../src/base/ids.ts';
@@ -19,18 +18,9 @@ import type { BetweenLeaders, FromLeader, ToLeader } from '../src/schema/gen/coo
 import type { Command, ReceiptCommand, SessionOperation } from '../src/schema/gen/log.ts';
 import type { StoredTuple, WrittenTuple } from '../src/schema/gen/results.ts';
 import { levels } from '../src/schema/levels.ts';
-import {
-  type ClientWatcher,
-  CoordinationClient,
-  type SimOperation,
-} from '../test/coordination/client.ts';
-import { CoordinationGateway } from '../test/coordination/gateway.ts';
-import {
-  type ApplyWatcher,
-  CoordinationWorld,
-  type Event,
-  SimGroup,
-} from '../test/coordination/world.ts';
+import { type ClientWatcher, CoordinationClient, type SimOperation } from './scene-client.ts';
+import { CoordinationGateway } from './scene-gateway.ts';
+import { type ApplyWatcher, CoordinationWorld, type Event, SimGroup } from './scene-world.ts';
 import { drawSequence, type Step } from './sequence.ts';
 
 type OperationName = Pick<SessionOperation, 'session' | 'sequence'>;
@@ -56,7 +46,7 @@ export class Scene extends CoordinationWorld implements ApplyWatcher, ClientWatc
   #before = new Map<TupleId, boolean>();
 
   constructor(columns: Readonly<Record<string, readonly string[]>>) {
-    super(1);
+    super();
     this.#columns = columns;
     this.watcher = this;
     this.deliver = (to, message) => {
@@ -94,7 +84,7 @@ export class Scene extends CoordinationWorld implements ApplyWatcher, ClientWatc
       const group = [...this.groups.values()].find(({ pending }) => pending.length > 0);
       if (event !== undefined) this.#watch(event);
       else if (group === undefined) return;
-      else group.commit(1);
+      else group.commit();
     }
   }
 
@@ -109,7 +99,7 @@ export class Scene extends CoordinationWorld implements ApplyWatcher, ClientWatc
   pass(ms: number): void {
     for (let left = ms; left > 0; left -= 100) {
       this.nowMs += 100;
-      for (const group of this.groups.values()) group.tick();
+      for (const group of this.groups.values()) group.leader.tick();
     }
   }
 
@@ -124,9 +114,9 @@ export class Scene extends CoordinationWorld implements ApplyWatcher, ClientWatc
     return drawSequence(Object.keys(this.#columns), this.#steps);
   }
 
-  override toLeader(from: RouterId, partition: PartitionId, message: ToLeader, epoch?: Term): void {
+  override toLeader(from: RouterId, partition: PartitionId, message: ToLeader): void {
     this.#send(nameOf(from), `partition ${partition}`, this.#textOf(message));
-    super.toLeader(from, partition, message, epoch);
+    super.toLeader(from, partition, message);
   }
 
   override fromLeader(partition: PartitionId, to: RouterId, message: FromLeader): void {
@@ -174,18 +164,15 @@ export class Scene extends CoordinationWorld implements ApplyWatcher, ClientWatc
     this.#send(nameOf(gateway?.id ?? 0), nameOf(id), `tuple ${this.#tuple(tuple.id)}`);
   }
 
-  /** The drawings show a client and its router in one column if the client gets another answer. */
-  told(): void {}
-
   /** Adds a remark if a message changes what its leader remembers, but leads to no other message. */
   #watch(event: Event): void {
     const groups = [...this.groups.values()];
-    const before = groups.map(({ present: { leader } }) => leader.stats());
+    const before = groups.map(({ leader }) => leader.stats());
     const { length } = this.#steps;
     event.run();
     if (this.#steps.length > length) return;
-    for (const [at, { partition, present: now, pending }] of groups.entries()) {
-      const [then, stats] = [before[at], now.leader.stats()];
+    for (const [at, { partition, leader, pending }] of groups.entries()) {
+      const [then, stats] = [before[at], leader.stats()];
       if (then === undefined || pending.length > 0) continue;
       const name = `partition ${partition}`;
       if (stats.offers < then.offers) this.#remark(name, 'unlocks the tuple');

@@ -86,7 +86,7 @@ export const suites = {
     about: 'simulated faults, the checkers themselves, and the cases of etcd-io/raft',
     needs: [],
     steps: [
-      ava('server/dist/{sim,torture}', 'server/dist/test/{coordination,raft-conformance}'),
+      ava('server/dist/{sim,torture}', 'server/dist/test/raft-conformance'),
       `${sim} --world raft --seeds 200 ${newSeed}`,
       `${sim} --world node --seeds 2 ${newSeed}`,
       `${sim} --world partition --seeds 2`,

@@ -1,20 +1,18 @@
-/** Clients of the simulation: protocol K1 to K3, with the answers that each client got. */
+/** The clients of a drawing: protocol K1 to K3. */
 
-import { assert } from '../../src/base/assert.ts';
+import { assert } from '../src/base/assert.ts';
 import {
   type PartitionId,
   partitionOf,
   type RouterId,
   type Sequence,
   type SessionId,
-  type TupleId,
-} from '../../src/base/ids.ts';
-import { isFailure } from '../../src/node/router/failure.ts';
-import type { Change, FromLeader, Query } from '../../src/schema/gen/coordination.ts';
-import type { SessionOperation } from '../../src/schema/gen/log.ts';
-import type { StoredTuple } from '../../src/schema/gen/results.ts';
-import type { Answer, CoordinationGateway } from './gateway.ts';
-import type { CoordinationWorld } from './world.ts';
+} from '../src/base/ids.ts';
+import type { Change, FromLeader, Query } from '../src/schema/gen/coordination.ts';
+import type { SessionOperation } from '../src/schema/gen/log.ts';
+import type { StoredTuple } from '../src/schema/gen/results.ts';
+import type { Answer, CoordinationGateway } from './scene-gateway.ts';
+import type { CoordinationWorld } from './scene-world.ts';
 
 /** One operation of a client. */
 export interface SimOperation {
@@ -23,24 +21,17 @@ export interface SimOperation {
   readonly partitions: readonly PartitionId[];
   readonly query: Query;
   readonly change: Change | undefined;
-  /** How often it was sent. */
-  calls: number;
   /** `returning`: a take that does not wait begins again after its tuples have returned. */
   state: 'idle' | 'open' | 'returning' | 'receipting' | 'closed';
   isWaitEnded: boolean;
-  isCancelled: boolean;
   gateway: CoordinationGateway | undefined;
-  answer: Answer | undefined;
   tuple: StoredTuple | undefined;
-  /** I5: partitions that had no ready match at some time since the latest call began. */
-  readonly emptySeen: Set<PartitionId>;
 }
 
-/** The simulation's view of a client. */
+/** Sees what a client sends and gets. */
 export interface ClientWatcher {
   began(client: CoordinationClient, operation: SimOperation): void;
   got(client: CoordinationClient, operation: SimOperation, tuple: StoredTuple): void;
-  told(client: CoordinationClient, operation: SimOperation, answer: Answer): void;
 }
 
 /** One client with its session. */
@@ -53,7 +44,6 @@ export class CoordinationClient {
   readonly #world: CoordinationWorld;
   readonly #watcher: ClientWatcher;
   #next = 1 as Sequence;
-  isGivenUp = false;
 
   constructor(options: {
     readonly id: RouterId;
@@ -85,14 +75,10 @@ export class CoordinationClient {
   /** K1, K3: sends a change again, or returns a take and begins it again, through any gateway. */
   send(operation: SimOperation, gateway: CoordinationGateway): void {
     const { state, change, sequences } = operation;
-    if (this.isGivenUp || (state !== 'idle' && state !== 'open')) return;
+    if (state !== 'idle' && state !== 'open') return;
     const isRepeated = state === 'open';
     if (isRepeated && change === undefined) {
       this.#return(operation);
-      if (operation.isCancelled) {
-        operation.state = 'closed';
-        return;
-      }
       if (operation.isWaitEnded) {
         operation.state = 'returning';
         return;
@@ -107,13 +93,11 @@ export class CoordinationClient {
 
   #begin(operation: SimOperation, gateway: CoordinationGateway): void {
     operation.state = 'open';
-    operation.calls += 1;
     operation.gateway = gateway;
     this.#watcher.began(this, operation);
-    const { calls, partitions, query, change } = operation;
+    const { partitions, query, change } = operation;
     const identity = this.identity(operation);
     const name = `client ${this.id} op ${identity.sequence}`;
-    this.#world.note(`${name} begins at ${gateway.id}`);
     this.#world.bag.push({
       name: `${name} to gateway ${gateway.id}`,
       run: () => {
@@ -124,13 +108,9 @@ export class CoordinationClient {
           change,
           // Read when the request arrives.
           isWaitEnded: operation.isWaitEnded,
-          answer: (answer) => this.#answered(operation, calls, answer),
+          answer: (answer) => this.#answered(operation, answer),
         });
-        // The cancel follows the call on the same connection.
-        if (operation.isCancelled) gateway.cancel(identity);
       },
-      lost: () => undefined,
-      canRepeat: false,
     });
   }
 
@@ -142,7 +122,6 @@ export class CoordinationClient {
 
   /** K3: RETURN, until RECEIVED. */
   giveBack(): void {
-    if (this.isGivenUp) return;
     for (const [sequence, partitions] of this.returning)
       for (const partition of partitions)
         this.#world.toLeader(this.id, partition, {
@@ -159,7 +138,7 @@ export class CoordinationClient {
   /** K2: RECEIPT, until RECEIVED. */
   acknowledge(operation: SimOperation): void {
     const { tuple } = operation;
-    if (this.isGivenUp || operation.state !== 'receipting' || tuple === undefined) return;
+    if (operation.state !== 'receipting' || tuple === undefined) return;
     const partition = partitionOf(tuple.id);
     const { sequence } = this.identity(operation);
     this.#world.toLeader(this.id, partition, {
@@ -175,7 +154,7 @@ export class CoordinationClient {
 
   /** RECEIVED, or the end of the session. */
   receive(message: FromLeader): void {
-    if (message.kind !== 'done' || this.isGivenUp) return;
+    if (message.kind !== 'done') return;
     if (message.call < 0) {
       this.#returned(-message.call as Sequence, message.partition);
       return;
@@ -193,34 +172,14 @@ export class CoordinationClient {
     if (operation?.state === 'returning') operation.state = 'idle';
   }
 
-  /** S4: the application gets no more tuples, and the client sends only the end of the session. */
-  giveUp(): void {
-    this.isGivenUp = true;
-  }
-
-  close(): void {
-    const home = partitionOf(this.session);
-    const { session } = this;
-    this.#world.toLeader(this.id, home, { kind: 'close-session', call: 0, session });
-  }
-
-  #answered(operation: SimOperation, calls: number, answer: Answer): void {
+  #answered(operation: SimOperation, answer: Answer): void {
     this.#world.bag.push({
       name: `to client ${this.id}: op ${operation.sequences.at(-1)} ${answer.kind}`,
-      run: () => this.#hear(operation, calls, answer),
-      lost: () => undefined,
-      canRepeat: true,
+      run: () => this.#hear(operation, answer),
     });
   }
 
-  /** K1: only the answer to the latest call counts. */
-  #hear(operation: SimOperation, calls: number, answer: Answer): void {
-    if (this.isGivenUp || operation.state !== 'open' || operation.calls !== calls) return;
-    if (isFailure(answer) && unclear.has(answer.reason)) {
-      operation.gateway = undefined;
-      return;
-    }
-    operation.answer = answer;
+  #hear(operation: SimOperation, answer: Answer): void {
     if (answer.kind === 'found') {
       const [tuple] = answer.tuples;
       assert(tuple !== undefined, 'a hand-over includes a tuple');
@@ -230,17 +189,6 @@ export class CoordinationClient {
       this.acknowledge(operation);
       return;
     }
-    this.#watcher.told(this, operation, answer);
     operation.state = 'closed';
   }
-}
-
-/** Failures after which a client tries again. */
-const unclear: ReadonlySet<string> = new Set(['NO_LEADER', 'OUTCOME_UNKNOWN']);
-
-/** Whether a client received this tuple for this operation. */
-export function hasTuple(client: CoordinationClient, sequence: Sequence, tuple: TupleId): boolean {
-  return client.operations.some(
-    (each) => each.sequences.at(-1) === sequence && each.tuple?.id === tuple,
-  );
 }
