@@ -6,7 +6,9 @@ import { type ClaimTokenInit, SessionService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { methods } from '../gateway/client.ts';
 import { template } from '../router/bench.ts';
-import { advanceUntil, BareSession, ifExists, jobs, startHouse } from './house.ts';
+import { advanceUntil, BareSession, ifExists, jobs, shareNodes, startHouse } from './house.ts';
+
+shareNodes();
 
 const all = { states: ['ready', 'claimed', 'delayed', 'dead'] } as const;
 const job = ['job', m.any] as const;

@@ -2,7 +2,9 @@
 import { t as m, metaOf, type Right, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { startSecured } from '../gateway/secured.ts';
-import { advanceUntil, type House, startHouse } from './house.ts';
+import { advanceUntil, type House, shareNodes, startHouse } from './house.ts';
+
+shareNodes();
 
 const unique = { key: 1, unique: true };
 const users = ['user', m.rest] as const;

@@ -11,7 +11,7 @@ import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/te
 import { BareClient, methods } from '../gateway/client.ts';
 import { waitForTurn } from '../gateway/turn.ts';
 import { initialPartitions, setup } from '../setup.ts';
-import { type ContractServer, punctual, startServer } from './setups.ts';
+import { type ContractServer, failing, punctual, startServer } from './setups.ts';
 
 /** The test space, as bare calls name it. */
 export const jobs = 'jobs';
@@ -57,23 +57,76 @@ export const exactQuotas: HouseOptions =
     ? { needsOneNode: 'splits move leaders to other nodes, which report their use late (10.11)' }
     : {};
 
-/** Starts a node with the space `jobs`, or on a disk of an earlier node, which has it. */
-export async function startHouse(t: ExecutionContext, options: HouseOptions = {}): Promise<House> {
-  await waitForTurn(t);
+/** A node, and the test that uses it at the moment. */
+interface Host {
+  readonly node: TestNode;
+  readonly server: ContractServer;
+  readonly user: { test: ExecutionContext };
+  /** Whether its test has closed it. */
+  isClosed: boolean;
+}
+
+let isSharing = false;
+/** The host that the next test without options gets. */
+let idle: Host | undefined;
+
+/**
+ * Lets the tests of a file use one node after another, because a cluster needs longer to start than most tests to run. Each
+ * test gets a new space `jobs` and new clients, but the clock and the counters of the node continue. A test gets a node of
+ * its own if it passes options, even `{}`. A node is not used again after a failure, a split or a restart.
+ */
+export function shareNodes(): void {
+  // Churn would use up the numbers of partitions.
+  isSharing = setup !== 'churning';
+}
+
+async function startHost(t: ExecutionContext, options: HouseOptions = {}): Promise<Host> {
   const { needsOneNode, ...rest } = options;
+  const user = { test: t };
   let server: ContractServer | undefined;
   const started = await startTestNode(
     { partitions: initialPartitions, spreadsKeys: false, ...rest },
     async (all) => {
-      server = await startServer(t, all, all.clock, needsOneNode !== undefined);
+      server = await startServer(t, all, all.clock, {
+        needsOneNode: needsOneNode !== undefined,
+        onFailure: (message) => failing(user.test)(message),
+      });
       return server;
     },
   );
-  const node = punctual(started, present(server, 'the node has started'));
+  const running = present(server, 'the node has started');
+  const close = (): Promise<void> => {
+    host.isClosed = true;
+    return started.close();
+  };
+  const node = { ...punctual(started, running), close };
+  const host = { node, server: running, user, isClosed: false };
+  return host;
+}
+
+/** Removes all that a test has stored. */
+async function dropSpaces({ node }: Host): Promise<void> {
+  await using client = await connect(node.url);
+  for (const { name } of await client.admin.listSpaces()) await client.admin.dropSpace(name);
+  await client.admin.createSpace('default');
+}
+
+/** Starts a node with the space `jobs`, or on a disk of an earlier node, which has it. */
+export async function startHouse(t: ExecutionContext, options?: HouseOptions): Promise<House> {
+  await waitForTurn(t);
+  const isShared = isSharing && options === undefined;
+  const reused = isShared ? idle : undefined;
+  if (isShared) idle = undefined;
+  const host = reused ?? (await startHost(t, options));
+  host.user.test = t;
+  const { node, server } = host;
   const ends: (() => unknown)[] = [];
   t.teardown(async () => {
     for (const end of ends) await end();
-    await node.close();
+    if (!isShared || idle !== undefined || !t.passed || host.isClosed || changes() > 0)
+      return node.close();
+    await dropSpaces(host);
+    idle = host;
   });
   const bareClient = (address = node.address): BareClient => {
     const bare = new BareClient(address);
@@ -88,13 +141,13 @@ export async function startHouse(t: ExecutionContext, options: HouseOptions = {}
     return client;
   };
   const client = await sdkClient();
-  if (options.disk === undefined) await client.admin.createSpace(jobs);
+  if (options?.disk === undefined) await client.admin.createSpace(jobs);
   const space = client.space(jobs);
   const bare = bareClient();
-  const leaders = server?.leaderAddresses?.map(bareClient) ?? [bare];
+  const leaders = server.leaderAddresses?.map(bareClient) ?? [bare];
   const partitions = (): Promise<Partitions> => ledPartitions(leaders);
-  const mergeAll = (): Promise<void> => undoSplits(node, present(server, 'the node has started'));
-  const { map } = present(server, 'the node has started');
+  const mergeAll = (): Promise<void> => undoSplits(node, server);
+  const { map } = server;
   const changes = (): number => map.lineage.layout + (map.pendingChange === undefined ? 0 : 1);
   const isChanging = (): boolean => map.pendingChange !== undefined;
   const layout = { mergeAll, changes, isChanging };

@@ -2,7 +2,9 @@
 import { once } from 'node:events';
 import { type Claim, Failure, t as m, metaOf } from '@tuplet/client';
 import test from 'ava';
-import { advanceUntil, startHouse } from './house.ts';
+import { advanceUntil, shareNodes, startHouse } from './house.ts';
+
+shareNodes();
 
 const job = ['job', m.rest] as const;
 const ended = ['ended', m.rest] as const;

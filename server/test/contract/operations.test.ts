@@ -13,8 +13,11 @@ import {
   fromNow,
   ifExists,
   jobs,
+  shareNodes,
   startHouse,
 } from './house.ts';
+
+shareNodes();
 
 /** Ids contain their partition above this value. */
 

@@ -2,7 +2,17 @@
 import { t as m, type Space, TupletError, templateBytes } from '@tuplet/client';
 import test from 'ava';
 import { methods } from '../gateway/client.ts';
-import { BareSession, countOf, eventuallyLike, ifExists, jobs, startHouse } from './house.ts';
+import {
+  BareSession,
+  countOf,
+  eventuallyLike,
+  ifExists,
+  jobs,
+  shareNodes,
+  startHouse,
+} from './house.ts';
+
+shareNodes();
 
 /** Claims as many matching jobs as there are, and returns their contents. */
 async function claimAll(space: Space, ...job: readonly string[]) {

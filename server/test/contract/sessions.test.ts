@@ -7,7 +7,18 @@ import test from 'ava';
 import { methods } from '../gateway/client.ts';
 import { turns } from '../gateway/start.ts';
 import { any, template, tuple } from '../router/bench.ts';
-import { BareSession, commitOf, countOf, type House, ifExists, jobs, startHouse } from './house.ts';
+import {
+  BareSession,
+  commitOf,
+  countOf,
+  type House,
+  ifExists,
+  jobs,
+  shareNodes,
+  startHouse,
+} from './house.ts';
+
+shareNodes();
 
 const sessions = contract.SessionService.methods;
 const { HANDED, READY } = TupleState;

@@ -18,17 +18,21 @@ export interface ContractServer extends TestedServer, Pick<RunningNode, 'map' | 
   readonly withoutChurn?: Churned['withoutChurn'];
 }
 
+interface ServerOptions {
+  readonly needsOneNode?: boolean;
+  /** Gets what a cluster logs as an error. By default, the test fails. */
+  readonly onFailure?: (message: string) => void;
+}
+
 /** Use it in place of `startNode`. `hand` is the clock of the options, if the test moves it by hand. */
 export async function startServer(
   t: ExecutionContext,
   options: NodeOptions,
   hand?: HandClock,
-  needsOneNode = false,
+  { needsOneNode = false, onFailure = failing(t) }: ServerOptions = {},
 ): Promise<ContractServer> {
   const isCluster = !needsOneNode && (setup === 'three-nodes' || setup === 'churning');
-  const server = await (isCluster
-    ? startThreeNodes(failing(t), options, hand)
-    : startNode(options));
+  const server = await (isCluster ? startThreeNodes(onFailure, options, hand) : startNode(options));
   if (setup !== 'churning') return server;
   if (hand !== undefined) t.teardown(moveIfStuck(hand));
   return { ...server, ...churned(server) };

@@ -3,7 +3,9 @@ import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Claim, Failure, t as m, metaOf, type Space } from '@tuplet/client';
 import test from 'ava';
-import { startHouse } from './house.ts';
+import { shareNodes, startHouse } from './house.ts';
+
+shareNodes();
 
 const job = ['job', m.rest] as const;
 const ended = ['ended', m.rest] as const;

@@ -6,7 +6,9 @@ import type { CommitRequestInit } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { methods } from '../gateway/client.ts';
 import { any, template } from '../router/bench.ts';
-import { advanceUntil, type House, startHouse } from './house.ts';
+import { advanceUntil, type House, shareNodes, startHouse } from './house.ts';
+
+shareNodes();
 
 const bank = 'bank';
 const range = (length: number): number[] => Array.from({ length }, (_, at) => at);

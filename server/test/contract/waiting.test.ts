@@ -6,7 +6,9 @@ import test from 'ava';
 import { methods } from '../gateway/client.ts';
 import { turns } from '../gateway/start.ts';
 import { any, template, tuple } from '../router/bench.ts';
-import { BareSession, ifExists, jobs, startHouse } from './house.ts';
+import { BareSession, ifExists, jobs, shareNodes, startHouse } from './house.ts';
+
+shareNodes();
 
 test('a wait of zero returns at once, and a call without a wait waits forever [3.18, 3.19]', async (t) => {
   const { node, bare, space } = await startHouse(t);

@@ -2,7 +2,9 @@
 import { runInNewContext } from 'node:vm';
 import { type Claim, Failure, t as m, metaOf, type Space } from '@tuplet/client';
 import test from 'ava';
-import { advanceUntil, splitTag, startHouse } from './house.ts';
+import { advanceUntil, shareNodes, splitTag, startHouse } from './house.ts';
+
+shareNodes();
 
 const order = ['order', m.int] as const;
 const done = ['done', m.rest] as const;

@@ -7,7 +7,16 @@ import type { Assignment, ReportInit, WorkStartInit } from '@tuplet/proto/contra
 import test from 'ava';
 import { counterOf, idIn, type PartitionId } from '../../src/base/ids.ts';
 import { BareWorker } from './bare-worker.ts';
-import { advanceUntil, completion, exactQuotas, splitTag, startHouse } from './house.ts';
+import {
+  advanceUntil,
+  completion,
+  exactQuotas,
+  shareNodes,
+  splitTag,
+  startHouse,
+} from './house.ts';
+
+shareNodes();
 
 const job = ['job', m.rest] as const;
 const jobs = (count: number, from = 0) =>
