@@ -1,13 +1,13 @@
 import test from 'ava';
 import { historyOf, type Line, type OutcomeJson } from '../sim/check/history.ts';
-import { belowFloors, countsOf, floors, noCounts } from './counts.ts';
+import { belowFloors, countsOf, noCounts } from './counts.ts';
 import { jobSpace } from './jobs.ts';
 
 const enough = { ...noCounts(), ok: 2_000, blocking: 400, unpinned: 400, jobs: 100 };
 
 test('a round that meets all minimums counts', (t) => {
   t.deepEqual(belowFloors(enough, 10), []);
-  t.is(floors.operations, 2_000);
+  t.deepEqual(belowFloors({ ...enough, ok: 800, jobs: 40 }, 10, 800), []);
 });
 
 test('a round fails if it has too few operations, in total or of one kind, or is too short', (t) => {

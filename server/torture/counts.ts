@@ -2,10 +2,12 @@
 import { type History, type Operation, receivedBy } from '../sim/check/history.ts';
 import { jobSpace } from './jobs.ts';
 
-/** The minimums of a round: with less work it shows nothing. */
+/** The successful operations that a round needs by default. */
+export const operationsDefault = 2_000;
+
+/** The other minimums of a round: with less work it shows nothing. */
 export const floors = {
-  operations: 2_000,
-  jobs: 100,
+  operationsPerJob: 20,
   seconds: 10,
   blockingShare: 0.2,
   unpinnedShare: 0.2,
@@ -94,16 +96,21 @@ export function addCounts(sum: Counts, more: Counts): void {
 }
 
 /** The minimums that a round of `seconds` did not reach; empty: the round counts. */
-export function belowFloors(counts: Counts, seconds: number): readonly string[] {
+export function belowFloors(
+  counts: Counts,
+  seconds: number,
+  operations: number = operationsDefault,
+): readonly string[] {
+  const jobs = operations / floors.operationsPerJob;
   const low: string[] = [];
   const percent = (share: number): string => `${(share * 100).toFixed(1)}%`;
   const blocking = counts.blocking / Math.max(1, counts.ok);
   const unpinned = counts.unpinned / Math.max(1, counts.ok);
   if (seconds < floors.seconds) low.push(`only ${seconds.toFixed(1)} s of ${floors.seconds}`);
-  if (counts.ok < floors.operations) {
-    low.push(`only ${counts.ok} successful operations of ${floors.operations}`);
+  if (counts.ok < operations) {
+    low.push(`only ${counts.ok} successful operations of ${operations}`);
   }
-  if (counts.jobs < floors.jobs) low.push(`only ${counts.jobs} jobs of ${floors.jobs}`);
+  if (counts.jobs < jobs) low.push(`only ${counts.jobs} jobs of ${jobs}`);
   if (blocking < floors.blockingShare) low.push(`only ${percent(blocking)} blocking`);
   if (unpinned < floors.unpinnedShare) low.push(`only ${percent(unpinned)} unpinned`);
   return low;

@@ -7,6 +7,7 @@ import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
+import { operationsDefault } from './counts.ts';
 import { runDamages } from './damage.ts';
 import { buildNextVersion } from './next-version.ts';
 import { failuresOf, failureText, RoundTotals, roundLine } from './report.ts';
@@ -22,8 +23,8 @@ with SIGKILL and restarted with its data. Clients and workers are killed, or pau
 their session's lease. Then the faults stop, and the remaining tuples are read.
 A round fails if an acknowledged write is lost, two clients get the same tuple, an answer says
 "nothing" although a tuple matched, a notification has a gap or a repetition, or a job is not done
-exactly once and in order. It also fails if it is too small: fewer than 2,000 successful operations
-in 10 s, of which 20% are blocking and 20% unpinned, or fewer than 100 jobs.
+exactly once and in order. It also fails if it is too small: under 10 s, fewer than --operations, of
+which 20% are blocking and 20% unpinned, or fewer than one job for 20 of them.
 
 Examples:
   $ npm run torture -- --rounds 10
@@ -40,6 +41,7 @@ Examples:
 interface Options {
   readonly rounds: number;
   readonly seconds: number;
+  readonly operations: number;
   readonly clients: number;
   readonly nodes: number;
   readonly seed: number;
@@ -91,14 +93,32 @@ async function torture(options: Options): Promise<void> {
       base,
     );
   }
-  const { rounds, seconds, clients, nodes, seed, outages: hasOutages = false } = options;
+  const {
+    rounds,
+    seconds,
+    operations,
+    clients,
+    nodes,
+    seed,
+    outages: hasOutages = false,
+  } = options;
   const next = options.upgrade === true ? buildNextVersion(join(base, 'next')) : undefined;
   const totals = new RoundTotals();
   const failures: string[] = [];
   for (let number = 1; number <= rounds; number++) {
     const begunMs = performance.now();
     const folder = join(base, `round-${number}`);
-    const settings = { number, seed, seconds, clients, nodes, folder, hasOutages, next };
+    const settings = {
+      number,
+      seed,
+      seconds,
+      operations,
+      clients,
+      nodes,
+      folder,
+      hasOutages,
+      next,
+    };
     const report = await runRound(settings);
     totals.add(report);
     process.stdout.write(`${roundLine(report, rounds, performance.now() - begunMs)}\n`);
@@ -121,6 +141,12 @@ await new Command('torture')
   .description('Kill real servers and clients under load, then check what the clients saw.')
   .option('--rounds <count>', 'number of rounds', atLeast(1), 1)
   .option('--seconds <seconds>', 'seconds of work and faults per round', atLeast(1), 12)
+  .option(
+    '--operations <count>',
+    'a round continues until so many have succeeded',
+    atLeast(500),
+    operationsDefault,
+  )
   .option('--clients <count>', 'number of client processes', atLeast(2), 16)
   .option('--nodes <count>', 'number of servers; with several, one at a time fails', atLeast(1), 1)
   .option(

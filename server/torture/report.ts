@@ -12,7 +12,7 @@ export function failuresOf(report: RoundReport): readonly string[] {
     ({ checker, message, operations }) =>
       `${checker}: ${message}${operations.length > 0 ? ` (operations ${operations.join(', ')})` : ''}`,
   );
-  const low = belowFloors(report.counts, report.seconds).map(
+  const low = belowFloors(report.counts, report.seconds, report.settings.operations).map(
     (what) => `below the minimum: ${what}`,
   );
   return [...violations, ...low];

@@ -55,6 +55,8 @@ export interface RoundSettings {
   readonly number: number;
   readonly seed: number;
   readonly seconds: number;
+  /** The minimum of successful operations. */
+  readonly operations: number;
   readonly clients: number;
   /** Number of servers; several form a cluster. */
   readonly nodes: number;
@@ -183,7 +185,8 @@ class Round {
       progress: () => this.#crew.ok,
       upgrade: this.#upgrade(client),
       isEnough: () =>
-        this.#crew.ok >= floors.operations * 1.2 && this.#crew.jobs >= floors.jobs * 1.2,
+        Math.min(this.#crew.ok, this.#crew.jobs * floors.operationsPerJob) >=
+        this.#settings.operations * 1.2,
     });
     const leastMs = this.#settings.seconds * 1_000;
     this.#faults = await faults.run(leastMs, leastMs * patience);
