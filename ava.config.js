@@ -2,7 +2,7 @@
 export default {
   files: ['**/dist/**/*.test.js', '!docs/**', '!build/**'],
   concurrency: 3,
-  timeout: '240s',
+  timeout: process.env.TEST_TIMEOUT ?? '240s',
   workerThreads: false,
   require: ['./server/test/exit.mjs'],
   nodeArguments: ['--enable-source-maps'],

@@ -10,9 +10,27 @@ permissions:
   contents: read
 
 jobs:
-  test:
+  list:
     runs-on: ubuntu-24.04
-    timeout-minutes: 75
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - id: list
+        run: |
+          parts=$(.ci/run --list)
+          echo "parts=$parts" >> "$GITHUB_OUTPUT"
+
+  test:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
     # .ci/run installs Debian packages as root, and its tests create network namespaces.
     container:
       image: node:20-bookworm
@@ -27,4 +45,6 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/run
+      - run: .ci/run "$PART"
+        env:
+          PART: ${{ matrix.part }}

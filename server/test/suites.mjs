@@ -36,13 +36,15 @@ const churnedPages = 'TEST_SETUP=churning ava --concurrency 1';
 
 /** The steps of a suite are shell commands. They run in order, also after one has failed. */
 export const suites = {
-  core: {
-    about: '`npm test`: values, Raft, partitions, and the SDK against real servers',
+  basics: {
+    about: 'values, and the SDK against real servers. Part of `npm test`',
     needs: [],
-    steps: [
-      ava('server/dist/test/end-to-end'),
-      ava('proto/dist/src', 'server/dist/src/{base,schema,core}'),
-    ],
+    steps: [ava('server/dist/test/end-to-end'), ava('proto/dist/src')],
+  },
+  core: {
+    about: 'Raft, partitions and the cluster map, without a real clock. Part of `npm test`',
+    needs: [],
+    steps: [ava('server/dist/src/{base,schema,core}')],
   },
   node: {
     about: 'storage, groups, routing, connections and the API, in one process',
@@ -98,6 +100,11 @@ export const suites = {
     about: 'real nodes that fail, join and drain, and a check of linearizability',
     needs: ['OpenSSL', 'Go'],
     steps: [ava('server/dist/test/{cluster,linearizable}')],
+  },
+  torture: {
+    about: 'one short round in which three real nodes and their clients are killed under load',
+    needs: [],
+    steps: [`${torture} --nodes 3 --clients 4 --operations 700`],
   },
   fuzz: {
     about:

@@ -149,8 +149,8 @@ test('each test file belongs to one suite, and CI runs the suites', async (t) =>
   const ci = text('.ci/run');
   t.deepEqual(
     Object.keys(suites).filter((name) => !new RegExp(`^ *suite ${name}\\b`, 'm').test(ci)),
-    // The first one is `npm test`, and the second one has its own workflow.
-    ['core', 'long'],
+    // It has its own workflow.
+    ['long'],
   );
 });
 
