@@ -104,7 +104,7 @@ export const suites = {
   torture: {
     about: 'one short round in which three real nodes and their clients are killed under load',
     needs: [],
-    steps: [`${torture} --nodes 3 --clients 4 --operations 700`],
+    steps: [`${torture} --nodes 3 --clients 6 --operations 600`],
   },
   fuzz: {
     about:

@@ -2,9 +2,7 @@
 import { t as m, metaOf, type Right, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { startSecured } from '../gateway/secured.ts';
-import { advanceUntil, type House, shareNodes, startHouse } from './house.ts';
-
-shareNodes();
+import { advanceUntil, type House, startHouse } from './house.ts';
 
 const unique = { key: 1, unique: true };
 const users = ['user', m.rest] as const;

@@ -6,9 +6,7 @@ import test from 'ava';
 import { cuttable } from '../gateway/cuttable.ts';
 import { Prng } from '../prng.ts';
 import { template } from '../router/bench.ts';
-import { BareSession, jobs, shareNodes, startHouse } from './house.ts';
-
-shareNodes();
+import { BareSession, jobs, startHouse } from './house.ts';
 
 const all = { kind: 'all', value: {} } as const;
 

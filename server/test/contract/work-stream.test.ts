@@ -55,7 +55,8 @@ test('no job is claimed for a handler that continues after the end of its own [1
 });
 
 test('one slow job does not stop thousands of others [14.1]', async (t) => {
-  const { node, space } = await startHouse(t);
+  const needsOneNode = 'so many jobs, one after the other, take too long on a cluster';
+  const { node, space } = await startHouse(t, { needsOneNode });
   for (let from = 0; from < 5_000; from += 1_000) await space.writeMany(jobs(1_000, from));
   const worker = new BareWorker(t, node.address, { concurrency: 2 });
   const slow = await worker.job();
