@@ -3,9 +3,7 @@ import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Claim, Failure, t as m, metaOf, type Space } from '@tuplet/client';
 import test from 'ava';
-import { shareNodes, startHouse } from './house.ts';
-
-shareNodes();
+import { startHouse } from './house.ts';
 
 const job = ['job', m.rest] as const;
 const ended = ['ended', m.rest] as const;

@@ -6,9 +6,7 @@ import type { CommitRequestInit } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { methods } from '../gateway/client.ts';
 import { any, template } from '../router/bench.ts';
-import { advanceUntil, type House, shareNodes, startHouse } from './house.ts';
-
-shareNodes();
+import { advanceUntil, type House, startHouse } from './house.ts';
 
 const bank = 'bank';
 const range = (length: number): number[] => Array.from({ length }, (_, at) => at);

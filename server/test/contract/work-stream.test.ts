@@ -7,16 +7,7 @@ import type { Assignment, ReportInit, WorkStartInit } from '@tuplet/proto/contra
 import test from 'ava';
 import { counterOf, idIn, type PartitionId } from '../../src/base/ids.ts';
 import { BareWorker } from './bare-worker.ts';
-import {
-  advanceUntil,
-  completion,
-  exactQuotas,
-  shareNodes,
-  splitTag,
-  startHouse,
-} from './house.ts';
-
-shareNodes();
+import { advanceUntil, completion, exactQuotas, splitTag, startHouse } from './house.ts';
 
 const job = ['job', m.rest] as const;
 const jobs = (count: number, from = 0) =>
@@ -55,8 +46,7 @@ test('no job is claimed for a handler that continues after the end of its own [1
 });
 
 test('one slow job does not stop thousands of others [14.1]', async (t) => {
-  const needsOneNode = 'so many jobs, one after the other, take too long on a cluster';
-  const { node, space } = await startHouse(t, { needsOneNode });
+  const { node, space } = await startHouse(t);
   for (let from = 0; from < 5_000; from += 1_000) await space.writeMany(jobs(1_000, from));
   const worker = new BareWorker(t, node.address, { concurrency: 2 });
   const slow = await worker.job();
