@@ -8,7 +8,7 @@ import { type Hash64, hashInto, NumberMap, Reader, Writer } from '@tuplet/proto'
 import { assert, present } from '../../../base/assert.ts';
 import { DeadlineHeap } from '../../../base/deadline-heap.ts';
 import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
-import type { StateLimits } from '../../../base/limits.ts';
+import { outageMsMax, type StateLimits } from '../../../base/limits.ts';
 import { decodeMessage, enter, leave } from '../../../base/wire-fields.ts';
 import { type RequestOperation, readRequestOperation } from '../../../schema/gen/log.ts';
 import type { Result } from '../../../schema/gen/results.ts';
@@ -121,7 +121,14 @@ export class RequestResults {
    * the two, after an outage or if wall clocks are wrong (semantics 4.24).
    */
   noticeLeader(lastMs: number, timestampMs: TimestampMs): void {
-    if (this.#isJump(lastMs, timestampMs)) this.jumpedAtMs = timestampMs;
+    if (!this.#isJump(lastMs, timestampMs)) return;
+    this.jumpedAtMs = timestampMs;
+    // A node that always runs for less than `requestResultMs` would keep its results forever.
+    for (;;) {
+      const key = this.#oldest.takeDue(lastMs - outageMsMax);
+      if (key === undefined) return;
+      this.#cutFirst(key);
+    }
   }
 
   #isJump(fromMs: number, toMs: number): boolean {

@@ -123,6 +123,16 @@ test('elections in an idle partition do not keep old results [4.16]', (t) => {
   }
 });
 
+test('results do not stay forever in a partition that runs for seconds each day [4.16]', (t) => {
+  const d = new Driver();
+  write(d, request(1));
+  const kept = [1, 2, 3, 4, 5, 6].map(() => {
+    d.do({ kind: 'lead' }, 86_400_001);
+    return resultIn(d.state, request(1)) !== undefined;
+  });
+  t.deepEqual(kept, [true, true, true, true, false, false]);
+});
+
 test('a merge keeps the results that the child has kept after an outage [4.16]', (t) => {
   const parent = new Driver();
   const child = split(parent);
