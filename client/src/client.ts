@@ -176,6 +176,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
   readonly leaseMs: number;
   readonly random = random;
   readonly workers = new Set<StreamWorker>();
+  programId = 0;
   readonly #options: ConnectOptions & { readonly name: string };
   readonly #clock: EngineClock;
   /** Undefined if the client's sockets and timers keep the process running. */
@@ -253,6 +254,12 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
     for (const { stream } of this.workers) stream.pong();
   }
 
+  setProgram(id: number): void {
+    if (this.programId !== 0)
+      for (const each of [...this.#engines.keys(), ...this.workers]) each.forgetSessions();
+    this.programId = id;
+  }
+
   /** Reports the status if it has changed. */
   #reportStatus(): void {
     const status = this.status();
@@ -311,6 +318,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
       warnOfRetries,
       learned: connection.learned,
       requestId: () => randomBytes(16),
+      programId: () => this.programId,
       leaseLeftMs: this.heartbeatThread.leaseLeftMs,
     };
     const engine = new Engine(environment, { leaseMs: this.leaseMs, name: this.#options.name });
@@ -359,6 +367,14 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
  */
 export function renewSessions(client: Client): void {
   if (client instanceof GrpcTuplet) client.renewSessions();
+}
+
+/**
+ * Names the lock that `open` holds for a client in its data folder, or 0 for none. The client forgets the sessions of an
+ * earlier lock: their folder was replaced, and the new one can give their ids to other clients.
+ */
+export function setProgram(client: Client, id: number): void {
+  if (client instanceof GrpcTuplet) client.setProgram(id);
 }
 
 /**

@@ -52,6 +52,8 @@ export {
   connect,
   // For `tuplet/testing` only.
   renewSessions,
+  // For `open` only.
+  setProgram,
 } from './client.ts';
 export { type Code, type Reason, TupletError, type TupletErrorInfo } from './error.ts';
 export type { EventKind, EventPlace, SyncEvent, SyncKind, TupleEvent } from './events/event.ts';

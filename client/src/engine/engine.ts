@@ -145,6 +145,11 @@ export class Engine {
     for (const session of this.#sessions) session.renew();
   }
 
+  /** Ends all sessions without telling a server. */
+  forgetSessions(): void {
+    for (const session of this.#sessions) session.end();
+  }
+
   /** From now on, keeps the topology up to date for calls that do not use the engine. */
   learn(): void {
     if (!this.#learns) this.#wake();

@@ -59,6 +59,8 @@ export interface ChannelEvents {
 export type ConnectChannel = (events: ChannelEvents, address?: string) => Channel;
 
 export interface EngineEnvironment {
+  /** `program_id` of new sessions. Default: none. */
+  readonly programId?: () => number;
   readonly clock: EngineClock;
   readonly random: EngineRandom;
   readonly connect: ConnectChannel;

@@ -131,7 +131,8 @@ export class Lane {
 
   #openSession({ failures }: Operation): void {
     const host = this.#host;
-    const request = { lease: durationOfMs(Math.ceil(host.leaseMs)), name: host.name };
+    const lease = durationOfMs(Math.ceil(host.leaseMs));
+    const request = { lease, name: host.name, programId: host.programId?.() ?? 0 };
     const input = { name: 'openSession', request, timeoutMs: host.leaseMs } as const;
     const call: Operation = new SessionCall(input, 0, (outcome) => {
       if (!(outcome instanceof TupletError)) {

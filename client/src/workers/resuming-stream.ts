@@ -43,6 +43,8 @@ const endUnknown = 'the claim has ended, probably by this call, whose first answ
 /** Functions of the client that a stream uses. */
 export interface StreamHost {
   readonly leaseMs: number;
+  /** `program_id` of its streams. Default: none. */
+  readonly programId?: number;
   readonly random: EngineRandom;
   /** How many servers `openWork` tries in turn. */
   readonly serverCount: number;
@@ -141,6 +143,7 @@ export class ResumingStream {
     this.#watchSilence();
     const start = {
       ...this.#owner.start,
+      programId: this.#host.programId,
       lastSessionId: this.session,
       running: this.#owner.running(),
       ticket: move?.ticket,
@@ -177,6 +180,14 @@ export class ResumingStream {
       this.#reports.set(id, open);
       this.#queue(open);
     });
+  }
+
+  /** Continues on a new stream, without naming the session of this one. */
+  forgetSession(): void {
+    this.session = 0;
+    if (this.#channel === undefined) return;
+    this.#channel.close(false);
+    this.#reopen();
   }
 
   /** Renews the lease. */

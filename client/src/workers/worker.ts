@@ -133,6 +133,9 @@ export class StreamWorker implements Worker {
   /** A batch fails once, not for each of its jobs. */
   #lastShared: unknown;
 
+  /** Jobs that a new stream must not name. */
+  readonly #forgotten = new WeakSet<Assignment>();
+
   /** Use `Space.worker`. */
   constructor(host: WorkerHost, source: JobSource, handler: unknown, given: unknown) {
     checkOptions(given as AnyOptions, workerChecks);
@@ -147,7 +150,10 @@ export class StreamWorker implements Worker {
     this.stream = new ResumingStream(host, {
       start: toStart(source, options, host.leaseMs),
       offlineTimeoutMs: options.offlineTimeoutMs ?? offlineTimeoutMsDefault,
-      running: () => Array.from(this.#jobs.values(), ([job]) => job.assignment),
+      running: () =>
+        Array.from(this.#jobs.values(), ([job]) => job.assignment).filter(
+          (assignment) => !this.#forgotten.has(assignment),
+        ),
       busy: () => this.#busy.size,
       assigned: (batch) => this.#assigned(batch),
       interrupted: ({ claim, why }) =>
@@ -212,6 +218,13 @@ export class StreamWorker implements Worker {
     this.#next();
     this.stream.close();
     return this.#streamEnded.promise;
+  }
+
+  /** Loses all jobs, and ends their sessions without telling a server. */
+  forgetSessions(): void {
+    for (const [job] of this.#jobs.values()) this.#forgotten.add(job.assignment);
+    this.#loseJobs(claimLost('the data folder was replaced'));
+    this.stream.forgetSession();
   }
 
   /** The sessions that the heartbeat thread must renew. */

@@ -98,3 +98,6 @@ export function randomId(random: Random): string {
 export function callKey(router: RouterId, call: CallId): string {
   return `${router}/${call}`;
 }
+
+/** Stands for the program in a node's own sessions (semantics 4.23, 4.34). Other programs have higher numbers. */
+export const nodeProgram = 1;

@@ -520,8 +520,8 @@ function applyLead(state: PartitionParts, { lost }: LeadCommand): Outcome {
 
 function openSession(state: PartitionParts, command: OpenSessionCommand): Outcome {
   const id = nextSession(state);
-  const { leaseMs, name, owner } = command;
-  state.sessions.open({ id, leaseMs, name, owner, state: 'open' });
+  const { leaseMs, name, owner, program } = command;
+  state.sessions.open({ id, leaseMs, name, owner, program, state: 'open' });
   return { kind: 'session-opened', session: id, leaseMs };
 }
 

@@ -15,7 +15,7 @@ import {
 import type * as contract from '@tuplet/proto/contract';
 import { AggregateKind, EndingCause, EventKind, TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
-import type { PartitionId, TimestampMs, TupleId } from '../../base/ids.ts';
+import { nodeProgram, type PartitionId, type TimestampMs, type TupleId } from '../../base/ids.ts';
 import {
   heartbeatMsMax,
   holdMsMax,
@@ -547,10 +547,15 @@ export function sessionLeaseOf(lease: contract.DurationMessage | null): number {
   return leaseMs;
 }
 
-function openSessionOf({ lease, name }: contract.OpenSessionRequest): Request {
+/** Decodes `program_id`. A number that `open` cannot have chosen names no program. */
+export function programOf(id: number): number | undefined {
+  return id > nodeProgram && Number.isSafeInteger(id) ? id : undefined;
+}
+
+function openSessionOf({ lease, name, programId }: contract.OpenSessionRequest): Request {
   const leaseMs = sessionLeaseOf(lease);
   checkLength('name', Buffer.byteLength(name), [0, nameBytesMax], 'bytes');
-  return { kind: 'open-session', leaseMs, name };
+  return { kind: 'open-session', leaseMs, name, program: programOf(programId) };
 }
 
 /** The states that a call names, or the default (semantics 3.16). */

@@ -11,7 +11,7 @@ import {
 } from '../../node/workers/messages.ts';
 import { rejectedEnd } from '../../node/workers/settlements.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
-import { claimOf, sessionLeaseOf, settleItemOf, textOf } from './decode.ts';
+import { claimOf, programOf, sessionLeaseOf, settleItemOf, textOf } from './decode.ts';
 import { claimKeyOf, positive, required } from './decode-fields.ts';
 import { transactionOf } from './decode-transaction.ts';
 import { stored } from './encode.ts';
@@ -50,6 +50,7 @@ export function decodeOptions(start: contract.WorkStart, name: string): WorkerOp
     batchWaitMs,
     leaseMs: sessionLeaseOf(start.lease),
     name,
+    program: programOf(start.programId),
   };
 }
 

@@ -360,6 +360,8 @@ export interface OpenSessionRequest {
   readonly name: string;
   /** The user that the session will belong to. */
   readonly owner?: string;
+  /** The program that it ends with (semantics 4.34). */
+  readonly program?: number | undefined;
 }
 export interface KeepSessionRequest {
   readonly kind: 'keep-session';

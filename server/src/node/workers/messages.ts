@@ -20,6 +20,8 @@ export interface WorkerOptions {
   readonly leaseMs: number;
   /** The name of the client, for operators. */
   readonly name: string;
+  /** See `OpenSessionRequest`. */
+  readonly program?: number | undefined;
 }
 
 /** A claim, and the take that has made it. */

@@ -186,7 +186,8 @@ export class WorkerSessions {
     const { options, ports } = this.#context;
     this.retire();
     this.#current = 'opening';
-    ports.call({ kind: 'open-session', leaseMs: options.leaseMs, name: options.name }, (answer) => {
+    const { leaseMs, name, program } = options;
+    ports.call({ kind: 'open-session', leaseMs, name, program }, (answer) => {
       if (answer.kind !== 'session-opened') return this.#notOpened(answer as Failure);
       // The worker has named this session before it existed, for example in another cluster.
       if (this.#sessions.has(answer.session)) return ports.end(sessionLost);

@@ -372,7 +372,7 @@ export class SessionHome {
     );
   }
 
-  open(from: RouterId, { call, leaseMs, name, owner }: OpenSession): void {
+  open(from: RouterId, { call, leaseMs, name, owner, program }: OpenSession): void {
     const { state, limits, ports } = this.#context;
     const isFull = ports.full() === 'memory';
     if (state.sessions.counts.home >= (isFull ? limits.sessionsFullMax : limits.sessionsMax)) {
@@ -384,7 +384,7 @@ export class SessionHome {
       return;
     }
     const { layout } = this.#context.ports.map.lineage;
-    this.#context.propose({ kind: 'open-session', leaseMs, name, owner }, (outcome) => {
+    this.#context.propose({ kind: 'open-session', leaseMs, name, owner, program }, (outcome) => {
       if (outcome.kind !== 'session-opened') return;
       const { session } = outcome;
       this.#leases.set(session, this.#overMs(outcome.leaseMs));

@@ -83,6 +83,8 @@ export interface HomeSession {
   readonly name: string;
   /** The only user that can use the session. Undefined if only administrators can. */
   readonly owner?: string | undefined;
+  /** The program that it ends with (semantics 4.34). */
+  readonly program?: number | undefined;
   readonly state: 'open' | 'ended';
 }
 

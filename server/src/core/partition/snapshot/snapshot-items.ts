@@ -275,9 +275,9 @@ function writeKnown(writer: Writer, known: ItemContents['known']): void {
 }
 
 function writeHome(writer: Writer, home: HomeSession): void {
-  const { id: session, leaseMs, name, state, owner } = home;
+  const { id: session, leaseMs, name, state, owner, program } = home;
   const ended = state === 'ended';
-  writeHomeSession(writer, { session, leaseMs, name, ended, owner });
+  writeHomeSession(writer, { session, leaseMs, name, ended, owner, program });
 }
 
 /** Writes the result of a request, which is already encoded, but perhaps at a higher level. */

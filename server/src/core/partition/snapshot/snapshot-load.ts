@@ -242,12 +242,13 @@ function heldRow(state: PartitionState, id: TupleId): Row {
 }
 
 function loadHome(reader: Reader, state: PartitionState): void {
-  const { session, leaseMs, name, ended, owner } = readHomeSession(reader);
+  const { session, leaseMs, name, ended, owner, program } = readHomeSession(reader);
   if (state.sessions.home(session) !== undefined) throw malformed('a session appears twice');
   state.sessions.open({
     id: session,
     leaseMs,
     name,
+    program,
     owner,
     state: ended ? 'ended' : 'open',
   });

@@ -1,6 +1,7 @@
 import { manyMax } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import {
+  nodeProgram,
   type PartitionId,
   partitionOf,
   type Sequence,
@@ -180,7 +181,8 @@ class OwnSession {
   open(): void {
     const sentMs = this.#ports.nowMs();
     this.#keptWallMs = this.#ports.wallMs();
-    const request = { kind: 'open-session', leaseMs: this.#leaseMs, name: 'node' } as const;
+    const leaseMs = this.#leaseMs;
+    const request = { kind: 'open-session', leaseMs, name: 'node', program: nodeProgram } as const;
     this.#ports.call(request, (answer) => {
       if (answer.kind === 'session-opened') this.#opened(answer.session, sentMs);
       else if (isFailure(answer)) this.#failed(answer);
