@@ -306,7 +306,8 @@ export const budgetBytesMin: number = 16 * mebibyte;
 
 /**
  * A new leader counts at most this much time since the last timestamp as an outage, in ms: a long
- * weekend. More is probably a wrong date, which would end leases and remove histories.
+ * weekend. More is probably a wrong date, which would end leases and remove histories. A single
+ * server can be off for longer, so it counts more unless told otherwise.
  */
 export const outageMsMax: number = 4 * 24 * 3_600_000;
 /** An idle partition logs its clock this often, so that it does not look like an outage, in ms. */

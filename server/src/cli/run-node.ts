@@ -62,6 +62,7 @@ export async function startWith(options: ServeOptions, parts: NodeParts): Promis
       eventBytesMax: options.eventBytes,
       eventAgeMs: options.eventAge,
       eraseMs: options.eraseEvery,
+      ignoreLongOutage: options.ignoreLongOutage,
       largeMemoryBytes: options.largeMemoryBytes,
       memoryBytesMax: options.memoryBytes,
     }),

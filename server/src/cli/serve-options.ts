@@ -17,6 +17,7 @@ export interface ServeOptions extends ClusterFlags, ClientPortFlags {
   readonly eventBytes?: number;
   readonly eventAge?: number;
   readonly eraseEvery?: number;
+  readonly ignoreLongOutage?: boolean;
   readonly largeMemoryBytes?: number;
   readonly memoryBytes?: number;
   readonly listenHttp?: string;

@@ -129,9 +129,10 @@ function fixOf(error: unknown): string | undefined {
   return diskFixes.get(code) ?? 'check the disk, then start again';
 }
 
-/** These problems are not in the data folder, and their messages contain the fix. */
+/** The messages of these problems contain the place and the fix. */
 const elsewhere: ReadonlySet<StartError['reason']> = new Set([
   ...(['KOFFI_MISSING', 'CERTIFICATES', 'CERTIFICATE_EARLY', 'JOIN_REJECTED'] as const),
+  'FOLDER_REPLACED',
 ]);
 
 const replaceNode = 'run `tuplet cluster replace` for this node, and start with an empty folder';

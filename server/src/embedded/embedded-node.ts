@@ -1,8 +1,10 @@
 /** Runs the node of a folder in a thread of this process, unless another process does (decision 0026). */
 import { setTimeout as pause } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
-import { TupletError } from '@tuplet/client';
+import { type Client, setProgram, TupletError } from '@tuplet/client';
 import { isServed, socketOwner } from '../node/system/folder-socket.ts';
+import { replaced } from '../node/system/pinned-folder.ts';
+import { ProgramLock } from '../node/system/program-locks.ts';
 import type { ThreadInput, ThreadReport } from './node-thread.ts';
 
 /** How often a process checks that its folder is served, in ms. */
@@ -19,15 +21,17 @@ interface RunningThread {
 
 export class EmbeddedNode {
   readonly #input: ThreadInput;
-  readonly #onFailure: (reason: string) => void;
+  readonly #onWarning: (reason: string) => void;
   #isClosed = false;
+  #client: Client | undefined;
+  #lock: ProgramLock | undefined;
   #thread: RunningThread | undefined;
   #failure: { readonly reason: string; readonly atMs: number } | undefined;
 
-  /** `onFailure` gets the reason if the node stops by itself, or cannot start again. */
-  constructor(input: ThreadInput, onFailure: (reason: string) => void) {
+  /** `onWarning` gets the reason if the node stops by itself, or cannot start again, and the warnings of a start. */
+  constructor(input: ThreadInput, onWarning: (reason: string) => void) {
     this.#input = input;
-    this.#onFailure = onFailure;
+    this.#onWarning = onWarning;
   }
 
   /** Resolves when this process or another one serves the folder. Rejects with CONNECTION_LOST. */
@@ -55,6 +59,7 @@ export class EmbeddedNode {
   async standBy(isConnected: () => boolean): Promise<void> {
     while (!this.#isClosed) {
       await pause(pollMs, undefined, { ref: false });
+      this.#keepLock();
       const isPausing = this.#failure && performance.now() < this.#failure.atMs + retryMs;
       if (isPausing) continue;
       if (isConnected()) this.#failure = undefined;
@@ -62,14 +67,40 @@ export class EmbeddedNode {
     }
   }
 
+  /** From now on, the sessions of this client end with the program (semantics 4.34). */
+  attach(client: Client): void {
+    this.#client = client;
+    this.#keepLock();
+  }
+
+  #keepLock(): void {
+    if (this.#client === undefined || this.#isClosed) return;
+    if (this.#lock?.isLost) {
+      this.#lock.release();
+      this.#lock = undefined;
+      setProgram(this.#client, 0);
+      // The pause also gives a restore the time to put the next folder in place.
+      this.#failed(replaced(this.#input.folder).message);
+    }
+    if (this.#lock !== undefined) return;
+    try {
+      this.#lock = new ProgramLock(this.#input.folder);
+      setProgram(this.#client, this.#lock.id);
+    } catch {
+      // The next poll tries again. Sessions without a lock still have their leases.
+    }
+  }
+
   #failed(reason: string): void {
-    if (reason !== this.#failure?.reason && !this.#isClosed) this.#onFailure(reason);
+    if (reason !== this.#failure?.reason && !this.#isClosed) this.#onWarning(reason);
     this.#failure = { reason, atMs: performance.now() };
   }
 
   /** Stops the node if it runs here, and resolves when the folder is free. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.#lock?.release();
+    this.#lock = undefined;
     const { worker, exit } = this.#thread ?? {};
     worker?.ref();
     worker?.postMessage('close');
@@ -96,9 +127,12 @@ export class EmbeddedNode {
     const started = new Promise<ThreadReport>((resolve) => {
       let hasStarted = false;
       const onReport = (report: ThreadReport): void => {
-        if (hasStarted && report.kind === 'failed') this.#failed(report.reason);
-        hasStarted = true;
-        resolve(report);
+        if (report.kind === 'warning') this.#onWarning(report.reason);
+        else {
+          if (hasStarted && report.kind === 'failed') this.#failed(report.reason);
+          hasStarted = true;
+          resolve(report);
+        }
       };
       const stopped = `the node of ${this.#input.folder} has stopped`;
       worker.on('message', onReport);

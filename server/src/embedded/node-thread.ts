@@ -1,6 +1,6 @@
 /** The thread of an embedded node. `process.exit` ends only this thread, and frees the folder's lock. */
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { socketIn } from '@tuplet/proto';
@@ -13,19 +13,21 @@ import { checkFolder } from '../node/system/check-folder.ts';
 import { HostDisk } from '../node/system/disk.ts';
 import { isServed } from '../node/system/folder-socket.ts';
 import { memoryBytesDefault } from '../node/system/memory-limit.ts';
+import { replaced } from '../node/system/pinned-folder.ts';
 
 export interface ThreadInput {
   /** An absolute path. */
   readonly folder: string;
   readonly memoryBytes: number;
+  readonly ignoreLongOutage: boolean;
   /** How long to wait while another process has the folder, but does not serve it. */
   readonly waitMs: number;
 }
 
-/** The first message says how the start has ended. After `serving`, `failed` can follow. */
+/** The first message that is no warning says how the start has ended. After `serving`, `failed` can follow. */
 export type ThreadReport =
   | { readonly kind: 'serving' | 'not-needed' }
-  | { readonly kind: 'failed'; readonly reason: string };
+  | { readonly kind: 'failed' | 'warning'; readonly reason: string };
 
 /** Size of a log segment in bytes: room for two of the largest entries. Small, because the log preallocates its files. */
 const segmentBytes = 8_388_608;
@@ -33,7 +35,7 @@ const lockPollMs = 50;
 const socketPollMs = 250;
 
 const port = parentPort as MessagePort;
-const { folder, memoryBytes, waitMs } = workerData as ThreadInput;
+const { folder, memoryBytes, ignoreLongOutage, waitMs } = workerData as ThreadInput;
 
 let isClosing = false;
 const closing = once(port, 'message').then(() => {
@@ -44,18 +46,21 @@ async function run(): Promise<void> {
   const node = await startUnlessServed();
   if (node === undefined) end({ kind: 'not-needed' });
   port.postMessage({ kind: 'serving' } satisfies ThreadReport);
-  const watching = setInterval(checkSocket, socketPollMs);
+  const socket = socketInode();
+  const watching = setInterval(() => checkSocket(socket), socketPollMs);
   await closing;
   clearInterval(watching);
   await node.close();
   process.exit();
 }
 
-/** Writes to the open files of a removed folder would succeed, and be lost. */
-function checkSocket(): void {
-  if (existsSync(socketIn(folder))) return;
-  const reason = `the node has stopped, because ${socketIn(folder)} was removed; close the space before you move or remove its folder`;
-  end({ kind: 'failed', reason });
+/** Without its socket, the node would keep the folder locked, but no program could connect. */
+function checkSocket(inode: bigint | undefined): void {
+  if (inode === undefined || socketInode() !== inode) fail(replaced(socketIn(folder)));
+}
+
+function socketInode(): bigint | undefined {
+  return statSync(socketIn(folder), { bigint: true, throwIfNoEntry: false })?.ino;
 }
 
 /** Undefined if another process serves the folder, or the program has closed it meanwhile. */
@@ -91,6 +96,11 @@ async function start(disk: HostDisk): Promise<RunningNode> {
     isLocal: true,
     segmentBytes,
     memoryBytesMax: Math.min(memoryBytes, memoryBytesDefault()),
+    ignoreLongOutage,
+    onLongOutage: (text) => {
+      const reason = `${folder}: ${text}, pass { ignoreLongOutage: true } to open`;
+      port.postMessage({ kind: 'warning', reason } satisfies ThreadReport);
+    },
     onFatal: fail,
   });
 }

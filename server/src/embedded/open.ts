@@ -4,6 +4,7 @@ import { inspect } from 'node:util';
 import { type Client, type ConnectOptions, connect, type Space, TupletError } from '@tuplet/client';
 import { isFolder, socketIn, socketProblem } from '@tuplet/proto';
 import { EmbeddedNode } from './embedded-node.ts';
+import type { ThreadInput } from './node-thread.ts';
 
 /** Options of `open`. */
 export interface OpenOptions extends Omit<ConnectOptions, 'allowExitOnIdle'> {
@@ -12,6 +13,11 @@ export interface OpenOptions extends Omit<ConnectOptions, 'allowExitOnIdle'> {
    * 200,000,000. The program's own memory does not count. Default: 512,000,000. A URL ignores it.
    */
   readonly memoryBytes?: number;
+  /**
+   * By default, leases and delays keep running while a folder is closed. With true, a pause of more than 4 days does not
+   * count, so a system clock that is far ahead expires nothing. A URL ignores it.
+   */
+  readonly ignoreLongOutage?: boolean;
 }
 
 /** The space `default`, with its client. */
@@ -45,18 +51,21 @@ const memoryBytesMin = 200_000_000;
  */
 export async function open(
   location: string,
-  { memoryBytes = embeddedBytesDefault, ...options }: OpenOptions = {},
+  { memoryBytes = embeddedBytesDefault, ignoreLongOutage = false, ...options }: OpenOptions = {},
 ): Promise<OpenSpace> {
   if (typeof location !== 'string')
     throw invalid(`pass a folder such as './data', or a URL, got ${inspect(location)}`);
   if (!Number.isSafeInteger(memoryBytes) || memoryBytes < memoryBytesMin)
     throw invalid(`memoryBytes must be at least ${memoryBytesMin}, got ${inspect(memoryBytes)}`);
+  if (typeof ignoreLongOutage !== 'boolean')
+    throw invalid(`ignoreLongOutage must be true or false, got ${inspect(ignoreLongOutage)}`);
   // The program can change its working folder later.
   const folder = isFolder(location) ? resolve(location) : undefined;
   const problem = folder && socketProblem(folder);
   if (problem !== undefined) throw invalid(problem);
 
-  const node = folder === undefined ? undefined : embed(folder, memoryBytes, options);
+  const node =
+    folder === undefined ? undefined : embed({ folder, memoryBytes, ignoreLongOutage }, options);
   try {
     // `connect` needs grpc-js, which can load while the node starts.
     await Promise.all([node?.ensure(), import('@grpc/grpc-js')]);
@@ -73,6 +82,7 @@ export async function open(
     });
     const client = await connect(folder ?? location, { ...options, allowExitOnIdle: true });
     connected = client;
+    node?.attach(client);
     return Object.assign(client.space('default'), {
       client,
       close,
@@ -84,11 +94,11 @@ export async function open(
   }
 }
 
-function embed(folder: string, memoryBytes: number, options: ConnectOptions): EmbeddedNode {
+function embed(input: Omit<ThreadInput, 'waitMs'>, options: ConnectOptions): EmbeddedNode {
   const { connectTimeoutMs: waitMs = 10_000, onStatus } = options;
-  return new EmbeddedNode({ folder, memoryBytes, waitMs }, (reason) => {
+  return new EmbeddedNode({ ...input, waitMs }, (reason) => {
     if (onStatus === undefined) process.emitWarning(reason, 'TupletWarning');
-    else onStatus({ state: 'connecting', address: socketIn(folder), reason });
+    else onStatus({ state: 'connecting', address: socketIn(input.folder), reason });
   });
 }
 

@@ -3,13 +3,14 @@
  * difference lasts (semantics 4.33).
  */
 import { groupsText } from '@tuplet/proto';
-import type { Cancel, Clock } from '../base/environment.ts';
+import type { Cancel, Clock, Disk } from '../base/environment.ts';
 import { every } from '../base/every.ts';
 import type { NodeId, PartitionId } from '../base/ids.ts';
 import { outageMsMax } from '../base/limits.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
 import type { PartitionHost } from '../node/host/partition-host.ts';
 import type { NodeStatus } from '../schema/gen/coordination.ts';
+import { type JsonFile, readJson, writeJson } from './json-file.ts';
 import type { NodeLog } from './log-node-events.ts';
 
 /** How often the clocks are compared, in ms. */
@@ -21,6 +22,14 @@ const toleranceMs = 30_000;
  * correct a machine that has booted with a wrong clock.
  */
 const followAfterMs = 5 * 60_000;
+
+const differenceFile: JsonFile = { name: 'clock.json', what: 'difference of the clocks' };
+
+/** What the two clocks showed at the first start at which they differed. */
+interface FirstDifference {
+  readonly wallMs: number;
+  readonly clockMs: number;
+}
 
 interface ClockWatchOptions {
   readonly clock: Clock;
@@ -56,6 +65,24 @@ export class ClockWatch {
 
   close(): void {
     this.#cancel();
+  }
+
+  /**
+   * For a node that may run only for seconds: counts the time since an earlier start saw the same difference. Otherwise a
+   * partition's clock that is ahead would stay so, and time would stand still between the runs. Never rejects.
+   */
+  async recall(disk: Disk): Promise<void> {
+    const [difference] = this.#differences();
+    if (difference === undefined) return;
+    const wallMs = this.#options.clock.wallMs();
+    const now: FirstDifference = { wallMs, clockMs: wallMs - difference.behindMs };
+    const stored = await readJson(disk, differenceFile).catch(() => undefined);
+    const first = { wallMs: Infinity, clockMs: Infinity, ...stored };
+    // A partition that has run for longer has had the time to follow, so that was another difference.
+    if (first.wallMs <= wallMs && Math.abs(now.clockMs - first.clockMs) < 2 * followAfterMs) {
+      this.#sinceMs -= wallMs - first.wallMs;
+      this.#compare();
+    } else await writeJson(disk, differenceFile, now).catch(() => undefined);
   }
 
   /** Describes how the clocks differ. Undefined if they agree. */

@@ -3,11 +3,11 @@
  * all parts of the server.
  */
 
-import { resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Logger, pino } from 'pino';
 import { addressOf, advertisedAddress, defaultListen, isLoopback } from '../base/address.ts';
 import { type Cancel, type Clock, type Disk, DiskError, type Random } from '../base/environment.ts';
+import { every } from '../base/every.ts';
 import { routerIds } from '../base/ids.ts';
 import {
   connectionsMax,
@@ -61,6 +61,7 @@ import {
   tokenChecksOf,
 } from './client-security.ts';
 import { ClockWatch } from './clock-watch.ts';
+import { endEarlierPrograms, watchPrograms } from './ended-programs.ts';
 import { checkFolderFormat } from './folder-format.ts';
 import { ClusterChangeLog } from './log-cluster-changes.ts';
 import { NodeLog } from './log-node-events.ts';
@@ -95,6 +96,8 @@ const shutdownMsMax = 18_000;
 const replaceAfterMsDefault = 600_000;
 /** How long a node waits at shutdown for open calls, in ms. */
 const drainMs = 2_000;
+/** How often a node checks that its folder is still in place, in ms. Each write of the log checks its file too. */
+const folderPollMs = 500;
 
 /** Options of a node in a cluster. */
 export interface ClusterOptions extends Omit<PeerPort, 'credentials' | 'heartbeatMs'> {
@@ -155,7 +158,10 @@ export interface NodeOptions {
    * `127.0.0.1:7447`.
    */
   readonly listen?: string;
-  /** Whether the node opens no port, and accepts clients only at the socket in `dataDir`. Default: it has both. */
+  /**
+   * Whether the node runs in a program. It then opens no port, and accepts clients only at the socket in `dataDir`. Its
+   * start also does the work that a short run would never reach.
+   */
   readonly isLocal?: boolean;
   /**
    * `host:port` to which clients connect. Other nodes tell it to their clients. Default: `listen`,
@@ -207,6 +213,10 @@ export interface NodeOptions {
   readonly largeMemoryBytes?: number;
   /** See `HostOptions`. */
   readonly eraseMs?: number;
+  /** Whether a single server treats an outage of more than 4 days as a cluster does (semantics 4.33). Default: no. */
+  readonly ignoreLongOutage?: boolean;
+  /** Gets the warning about such an outage, and completes it with the option to set. Default: log it. */
+  readonly onLongOutage?: (text: string) => void;
   /**
    * `host:port` of the HTTP port for operators, with health checks and metrics. Port 0 picks a free
    * port. Default: none.
@@ -270,8 +280,9 @@ export interface RunningNode {
   close(): Promise<void>;
 }
 
-async function openFolder(folder: string): Promise<HostDisk> {
+async function openFolder(folder: string, closers: Closers): Promise<HostDisk> {
   const disk = await HostDisk.open(folder);
+  closers.push(() => disk.close());
   await checkFolder(folder);
   await checkFolderFormat(disk);
   return disk;
@@ -349,7 +360,7 @@ async function startMonitored(
   const { random = hostRandom } = options;
   const tls = await clientTlsOf(options, { clock, logger, monitor });
   const tokenChecks = await tokenChecksOf(options, (message) => log.warning(message));
-  const disk = options.disk ?? (await openFolder(dataDirOf(options)));
+  const disk = options.disk ?? (await openFolder(dataDirOf(options), closers));
   const startedMs = clock.monotonicMs();
   const { membership, host } = await openOrRejoin(options, { ...base, random, disk });
   closers.push(
@@ -377,6 +388,8 @@ async function startMonitored(
     schedules.close();
     router.close();
   });
+  const unwatch = await tendFolder(disk, options, { ...parts, router });
+  closers.push(unwatch);
   const openPeerPort = openerOf(options, parts, () => gateway);
   const gateway: Gateway = await Gateway.open({
     router,
@@ -400,36 +413,57 @@ async function startMonitored(
     gateway.leave();
     return gateway.close(0);
   });
-  await tryFolderSocket(options, parts, gateway);
+  if (disk instanceof HostDisk) await tryFolderSocket(disk, options, parts, gateway);
   // Clients of a single node already know its address.
   if (options.cluster !== undefined) shareGateway(options, parts, gateway);
   tellStart(options, parts, gateway);
   warnOfIgnored(options, host, logger);
   const watch = logClusterChanges(parts);
   const monitored = membership.monitored();
-  const clocks = new ClockWatch({
-    clock,
-    log,
-    host,
-    cluster: host.map.cluster,
-    statusOf: monitored.statusOf,
-  });
+  const clocks = new ClockWatch({ clock, log, host, cluster, statusOf: monitored.statusOf });
   closers.push(
     () => watch.close(),
     () => clocks.close(),
   );
+  if (options.isLocal) await clocks.recall(disk);
   monitor.serves({ host, router, gateway, watch, clocks, ...monitored });
-  return runningNode(options, parts, { router, droppedSpaces, schedules, gateway, watch, clocks });
+  const serving = { router, droppedSpaces, schedules, gateway, watch, clocks, unwatch, disk };
+  return runningNode(options, parts, serving);
+}
+
+/** Does what has become due while a folder was closed, and then watches it and its programs until the result is called. */
+async function tendFolder(
+  disk: Disk,
+  { cluster, isLocal }: NodeOptions,
+  { clock, host, router }: NodeParts & { readonly router: Router },
+): Promise<Cancel> {
+  if (!(disk instanceof HostDisk)) return () => undefined;
+  const programs = { folder: disk.root, clock, host, router };
+  if (cluster === undefined) await endEarlierPrograms(programs);
+  if (isLocal) await host.catchUp();
+  const unwatchPrograms = watchPrograms(programs);
+  // Otherwise a node without writes would answer reads with data that the user no longer sees.
+  const unwatchFolder = every(clock, folderPollMs, () => {
+    try {
+      disk.check();
+    } catch (error) {
+      host.fail(error as Error);
+    }
+  });
+  return () => {
+    unwatchPrograms();
+    unwatchFolder();
+  };
 }
 
 /** A server with a port also runs in a folder that cannot have a socket. */
 async function tryFolderSocket(
+  { root }: HostDisk,
   options: NodeOptions,
   { logger, log }: BaseParts,
   gateway: Gateway,
 ): Promise<void> {
-  if (options.disk !== undefined) return;
-  await gateway.listenInFolder(resolve(dataDirOf(options)), log.gateway.failed).catch((error) => {
+  await gateway.listenInFolder(root, log.gateway.failed).catch((error) => {
     if (options.isLocal) throw error;
     logger.info(`clients cannot connect by naming the data folder: ${error.message}`);
   });
@@ -562,6 +596,8 @@ async function openHost(
     ...(options.restore === undefined ? {} : { restore: options.restore }),
     ...eventLimits(options),
     eraseMs: options.eraseMs,
+    countsLongOutage: () => !options.ignoreLongOutage && membership.peerAddress === undefined,
+    onLongOutage: longOutageWarning(options, logger),
     onFatal: options.onFatal ?? ((error) => endProcess(logger, error)),
     onWarning: (message) => log.warning(message),
     onBug: (effect, error) => log.bug(effect, error),
@@ -572,6 +608,19 @@ async function openHost(
     syncs: monitor.syncs,
     ...membership.hostOptions,
   });
+}
+
+/** Warns once, although each partition reports the outage. */
+function longOutageWarning({ onLongOutage }: NodeOptions, logger: Logger): (ms: number) => void {
+  let hasWarned = false;
+  return (outageMs) => {
+    if (hasWarned) return;
+    hasWarned = true;
+    const days = Math.round(outageMs / 86_400_000);
+    const text = `the data was last used ${days} days ago by the system clock, so the leases and delays of that time have ended; to keep their remaining time after such outages`;
+    if (onLongOutage === undefined) logger.warn(`${text}, start with --ignore-long-outage`);
+    else onLongOutage(text);
+  };
 }
 
 /** Connects the node to its cluster. Resolves when the cluster has admitted it. */
@@ -633,12 +682,15 @@ function runningNode(
     readonly gateway: Gateway;
     readonly watch: ClusterChangeLog;
     readonly clocks: ClockWatch;
+    readonly unwatch: Cancel;
+    readonly disk: Disk;
   },
 ): RunningNode {
   const { router, droppedSpaces, schedules, gateway, watch, clocks } = serving;
   let closing: Promise<void> | undefined;
   const close = async (): Promise<void> => {
     const endMs = clock.monotonicMs() + shutdownMsMax;
+    serving.unwatch();
     watch.close();
     clocks.close();
     monitor.leave();
@@ -666,6 +718,7 @@ function runningNode(
       await membership.close();
       await monitor.close();
     }
+    if (serving.disk instanceof HostDisk) serving.disk.close();
     logger.info('stopped');
   };
   return {

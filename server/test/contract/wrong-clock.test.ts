@@ -6,6 +6,7 @@ import { startNode } from '../../src/lifecycle/node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { waitForTurn } from '../gateway/turn.ts';
+import { setup } from '../setup.ts';
 import { type ContractServer, startServer } from './setups.ts';
 
 const followAfterMs = 5 * 60_000;
@@ -19,6 +20,9 @@ const beganMs = Date.UTC(2026, 0, 1, 8);
 class Server {
   /** How far the system clock is ahead. */
   wrongMs = 0;
+  /** A cluster needs no option for its protection. */
+  ignoreLongOutage = setup === 'one-partition' || setup === 'one-node';
+  readonly warnings: string[] = [];
   readonly #t: ExecutionContext;
   readonly #start: typeof startServer;
   readonly #turn: Promise<void>;
@@ -65,6 +69,8 @@ class Server {
       clock,
       listen: '127.0.0.1:0',
       partitions: 1,
+      ignoreLongOutage: this.ignoreLongOutage,
+      onLongOutage: (text) => void this.warnings.push(text),
     });
     const client = await connect(`tuplet://${node.address}`, { sessionLeaseMs: hourMs });
     this.#life = { node, client };
@@ -225,11 +231,23 @@ test('a wrong clock that the server has followed loses nothing when it is correc
 test('after an outage of a week, new tuples have the right date from the start [4.33]', async (t) => {
   // In a cluster, the leader already serves while it asks the others for their clocks.
   const server = new Server(t, (_, options) => startNode(options));
+  server.ignoreLongOutage = true;
   await server.start(0);
   await server.fill();
   await server.start(7 * dayMs);
   t.true(Math.abs((await server.aheadMs()) - 7 * dayMs) < 60_000);
   t.deepEqual(await server.left(), whole);
+});
+
+test('on a single server, an outage of a week counts, with a warning [4.33]', async (t) => {
+  const server = new Server(t, (_, options) => startNode(options));
+  server.ignoreLongOutage = false;
+  await server.start(0);
+  await server.fill();
+  await server.start(7 * dayMs);
+  t.is(await server.shop.count(['leased']), 0);
+  await server.hasEnded(t);
+  t.regex(server.warnings.join('|'), /^the data was last used 7 days ago[^|]*$/);
 });
 
 test('an outage of two days counts for leases and delays [4.33]', async (t) => {

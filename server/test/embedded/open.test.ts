@@ -1,4 +1,5 @@
 /** `open` with a folder: who serves it, what a program notices of the node, and folders that cannot be used. */
+import { execSync } from 'node:child_process';
 import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { createServer } from 'node:net';
@@ -7,6 +8,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { t as m, type OpenOptions, type OpenSpace, open, TupletError } from '../../src/index.ts';
 import { freeClusterPort } from '../cluster/free-ports.ts';
+import { Heard } from '../cluster/heard.ts';
 import { runCommand } from '../process/command.ts';
 import { ServerProcess } from '../process/server-process.ts';
 import { Program, patiently, temporaryFolder } from './program.ts';
@@ -189,6 +191,83 @@ test.serial('a node stops if its socket is removed, and the program learns why',
   while (!reasons.some((reason) => reason.includes('was removed'))) await pause(20);
   await (await opened(t, folder)).write(['again']);
   t.pass();
+});
+
+test.serial('programs continue with the copy that has replaced their folder [4.35]', async (t) => {
+  const root = temporaryFolder(t);
+  const folder = join(root, 'data');
+  await (await opened(t, folder)).close();
+  execSync('cp -a data copy', { cwd: root });
+  const code = `
+    await space.write(['before']);
+    const claim = await new Promise((got) =>
+      space.worker(['before'], (_, claim) => new Promise(() => got(claim))));
+    await new Promise((done) => process.once('SIGCONT', done) && console.log('written'));
+    while (!(await space.write(['first']).catch(() => undefined)));
+    console.log(claim.signal.reason?.message);`;
+  const first = new Program(t, folder, code);
+  await first.printed();
+  // While it is suspended, its node cannot stop before the next one starts.
+  process.kill(first.pid as number, 'SIGSTOP');
+  execSync('mv data old && mv copy data', { cwd: root });
+  const reasons: string[] = [];
+  const second = await opened(t, folder, { onStatus: (s) => void reasons.push(s.reason ?? '') });
+  // The session of these writes has the id that the first program has used in the old folder.
+  for (const at of [1, 2, 3]) await second.write(['second', at]);
+  process.kill(first.pid as number, 'SIGCONT');
+  await first.printed(2);
+  t.regex(first.lines[1] ?? '', /the data folder was replaced/);
+  t.is(await second.count(['first']), 1);
+  t.is(await second.count(), 4);
+  t.notRegex(reasons.join(), /removed/, 'the old node must leave the new socket alone');
+});
+
+for (const processes of ['1', '2'])
+  test.serial(
+    `a server with ${processes} processes exits if its folder is replaced [4.35]`,
+    async (t) => {
+      const root = temporaryFolder(t);
+      const heard = new Heard();
+      const server = await ServerProcess.start({
+        folder: join(root, 'data'),
+        arguments: ['--processes', processes, '--process-ports', String(await freeClusterPort())],
+        log: (text) => heard.add(text),
+      });
+      t.teardown(() => server.dispose());
+      // The sockets between the processes are all that a copy needs here.
+      const swap =
+        'mkdir copy && cp -a data/socket $(find data -name ".sockets*") copy && mv data old && mv copy data';
+      const list = (): string => execSync('find data', { cwd: root, encoding: 'utf8' });
+      execSync(swap, { cwd: root });
+      const before = list();
+      await heard.until(new RegExp(`${root}/data\\S* was removed, moved or replaced`));
+      t.is(await server.ended(), 78);
+      t.is(list(), before);
+    },
+  );
+
+test.serial('only the jobs of programs that have ended return at once [4.34]', async (t) => {
+  const folder = temporaryFolder(t);
+  const hold = (name: string): Program => {
+    const code = `
+      const own = await open(${JSON.stringify(folder)}, { ...options, sessionLeaseMs: 3_600_000 });
+      await own.writeMany([['${name}', 'claim'], ['${name}', 'job']]);
+      await own.claim(['${name}', 'claim']);
+      own.worker(['${name}', 'job'], () => new Promise(() => console.log('working')));`;
+    return new Program(t, folder, code);
+  };
+  const owner = hold('owner');
+  await owner.printed();
+  const survivor = hold('survivor');
+  await survivor.printed();
+  process.kill(survivor.pid as number, 'SIGSTOP');
+  await owner.kill();
+  const space = await opened(t, folder);
+  const ready = (name: string) => space.count([name, m.string], { states: ['ready'] });
+  t.deepEqual([await ready('owner'), await ready('survivor')], [2, 0]);
+  await survivor.kill();
+  await space.readMany(['survivor', m.string], { min: 2, states: ['ready'] });
+  while (fs.readdirSync(join(folder, 'socket')).length > 2) await pause(20);
 });
 
 test.serial('an embedded node says how to grow to a cluster', async (t) => {

@@ -28,7 +28,7 @@ for (const version of readdirSync(releasedFolder).filter((each) => !withdrawn.in
   test(`the data of version ${version} is intact, and its waiting job continues`, async (t) => {
     const folder = mkdtempSync(join(tmpdir(), 'tuplet-released-'));
     unpack(join(releasedFolder, version, 'data'), folder);
-    const server = await ServerProcess.start({ folder });
+    const server = await ServerProcess.start({ folder, arguments: ['--ignore-long-outage'] });
     t.teardown(() => rmSync(folder, { recursive: true }));
     t.teardown(() => server.dispose());
     await using client = await connect(`tuplet://${server.address}`);

@@ -262,6 +262,7 @@ async function inDataFolder<Result>(
     return await run(disk);
   } finally {
     release();
+    disk.close();
   }
 }
 

@@ -140,6 +140,10 @@ export function addServe(program: Command, environment?: ServeEnvironment): void
     )
     .addOption(eraseOption())
     .option(
+      '--ignore-long-outage',
+      'do not count an outage of more than 4 days for leases and delays, as in a cluster; a clock that is far ahead then expires nothing',
+    )
+    .option(
       '--config <file>',
       'read options from a YAML or JSON file; the command line and TUPLET_ variables take precedence',
     )

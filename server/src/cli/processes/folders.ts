@@ -4,8 +4,9 @@
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { readdir, rename, rm, rmdir } from 'node:fs/promises';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import type { NodeIdentity } from '../../lifecycle/identity.ts';
+import type { PinnedFolder } from '../../node/system/pinned-folder.ts';
 
 /** The data folder of a process. Processes have the numbers from 1. */
 export function folderOf(dataDir: string, process: number): string {
@@ -50,23 +51,23 @@ export function wasRemoved(folder: string): boolean {
 }
 
 /** Deletes the folder of an additional process. After a crash, it is either complete or missing. */
-export async function deleteFolder(dataDir: string, process: number): Promise<void> {
-  const trash = join(dataDir, `.process-${process}`);
-  await rm(trash, { recursive: true, force: true });
-  await rename(folderOf(dataDir, process), trash);
-  await rm(trash, { recursive: true, force: true });
+export async function deleteFolder(data: PinnedFolder, process: number): Promise<void> {
+  const trash = `.process-${process}`;
+  await rm(data.reach(trash), { recursive: true, force: true });
+  await rename(folderOf(data.reach(), process), data.reach(trash));
+  await rm(data.reach(trash), { recursive: true, force: true });
 }
 
-/** Deletes what a crash in `deleteFolder` has left. */
-export async function deleteTrash(dataDir: string): Promise<void> {
-  for (const name of await readdir(dataDir))
-    if (/^\.process-\d+$/.test(name))
-      await rm(join(dataDir, name), { recursive: true, force: true });
+/** Deletes what a crash in `deleteFolder` has left, and the sockets of earlier starts. */
+export async function deleteTrash(data: PinnedFolder, socketFolder: string): Promise<void> {
+  for (const name of await readdir(data.reach()))
+    if (/^\.(process-\d+|sockets-\w+)$/.test(name) && name !== basename(socketFolder))
+      await rm(data.reach(name), { recursive: true, force: true });
 }
 
 /** Deletes the folder of a process that has never joined. Rejects if it has any data. */
-export async function deleteUnusedFolder(dataDir: string, process: number): Promise<void> {
-  const folder = folderOf(dataDir, process);
+export async function deleteUnusedFolder(data: PinnedFolder, process: number): Promise<void> {
+  const folder = folderOf(data.reach(), process);
   for (const name of ['node.json', 'lock']) await rm(join(folder, name), { force: true });
   await rmdir(folder);
 }

@@ -1,14 +1,15 @@
 /** Starts, restarts and stops the processes of a server. DESIGN.md explains the rules. */
 
-import { chmodSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { defined } from '@tuplet/tools/defined';
 import { exitCodes } from '@tuplet/tools/exit';
 import { pause } from '@tuplet/tools/pause';
 import { RestartBackoff } from '@tuplet/tools/supervision';
 import type { Logger } from 'pino';
 import { addressOf } from '../../base/address.ts';
+import { present } from '../../base/assert.ts';
 import { OperatorPort } from '../../edge/monitoring/operator-port.ts';
 import { checkFolderFormat } from '../../lifecycle/folder-format.ts';
 import { StartError } from '../../node/recovery/start-error.ts';
@@ -16,6 +17,7 @@ import { checkAddresses } from '../../node/system/check-addresses.ts';
 import { checkFolder } from '../../node/system/check-folder.ts';
 import { hostClock } from '../../node/system/clock.ts';
 import { HostDisk } from '../../node/system/disk.ts';
+import type { PinnedFolder } from '../../node/system/pinned-folder.ts';
 import { listenEntries } from '../start-failure.ts';
 import {
   deleteFolder,
@@ -75,6 +77,8 @@ export class ServerSupervisor {
   /** Called at each report of a process, and at the stop. */
   readonly #watchers = new Set<() => void>();
   #settings: Reloaded;
+  /** The data folder, from the start of `run`. */
+  #pinned: PinnedFolder | undefined;
   #socketFolder = '';
   #hasServed = false;
   #failure: ProcessEnd | undefined;
@@ -92,7 +96,7 @@ export class ServerSupervisor {
     const { plan, logger } = this.#options;
     const { dataDir, options, cluster, processes } = plan;
     await checkAddresses(listenEntries(listensOf(plan)).map(([, address]) => addressOf(address)));
-    await checkData(dataDir);
+    this.#pinned = await checkData(dataDir);
     for (const process of processes) {
       const isWaiting = isNew(dataDir, process);
       this.#slots.add({ process, running: undefined, isWaiting, restarts: 0, address: undefined });
@@ -105,11 +109,12 @@ export class ServerSupervisor {
     logger.info(`starting ${processes.length} processes`);
     await Promise.all([...this.#slots].map((slot) => this.#keep(slot)));
     await port?.close();
-    // After a failed start, the folder can belong to another server that runs.
-    const isOwn = this.#hasServed || !this.#socketFolder.startsWith(dataDir);
-    if (cluster === undefined && isOwn)
-      rmSync(this.#socketFolder, { recursive: true, force: true });
+    if (cluster === undefined) deleteSocketFolder(this.#data, this.#socketFolder);
     return this.#failure;
+  }
+
+  get #data(): PinnedFolder {
+    return present(this.#pinned, 'the server must run');
   }
 
   /** Whether all processes have accepted clients at some time. */
@@ -162,9 +167,10 @@ export class ServerSupervisor {
     for (;;) {
       slot.isWaiting = isNew(plan.dataDir, process);
       if (slot.isWaiting) await this.#canJoin(process);
-      if (signal.aborted) return;
+      if (signal.aborted || !this.#isInPlace()) return;
       const beganMs = performance.now();
       const end = await this.#live(slot);
+      if (!this.#isInPlace()) return;
       const isFirstRemoved =
         process === 1 && plan.cluster === undefined && wasRemoved(plan.dataDir);
       const text = `process ${process}: ${isFirstRemoved ? firstRemoved : end.text}`;
@@ -200,6 +206,17 @@ export class ServerSupervisor {
     this.#poll();
   }
 
+  /** Stops the server if its folder was replaced. A process that starts then would use other data than the rest. */
+  #isInPlace(): boolean {
+    try {
+      this.#data.check();
+      return true;
+    } catch (error) {
+      this.#fail({ code: exitCodes.permanent, text: (error as Error).message });
+      return false;
+    }
+  }
+
   /**
    * Resolves when process 1 has saved the removal of a process's node, or when the server stops. A
    * process 1 that runs also proves that no other server uses the data folder.
@@ -219,7 +236,7 @@ export class ServerSupervisor {
   async #delete(process: number, remove: typeof deleteFolder): Promise<boolean> {
     const { plan, logger } = this.#options;
     try {
-      await remove(plan.dataDir, process);
+      await remove(this.#data, process);
       return true;
     } catch (error) {
       logger.error({ error }, `cannot delete ${folderOf(plan.dataDir, process)}`);
@@ -298,12 +315,14 @@ export class ServerSupervisor {
     const first = this.#first();
     if (this.#hasServed || first === undefined || this.#stopping.signal.aborted) return;
     const { plan, logger } = this.#options;
-    const { count, dataDir } = plan;
+    const { count } = plan;
     const needed = this.#begun().filter(({ process }) => process <= count);
     if (needed.some(({ running }) => running?.serving === undefined)) return;
     this.#hasServed = true;
     this.#options.onServing(first);
-    deleteTrash(dataDir).catch((error) => logger.error({ error }, 'cannot delete an old folder'));
+    deleteTrash(this.#data, this.#socketFolder).catch((error) =>
+      logger.error({ error }, 'cannot delete an old folder'),
+    );
   }
 
   #fail(failure: ProcessEnd): void {
@@ -313,8 +332,9 @@ export class ServerSupervisor {
 }
 
 /** Creates the data folder, and checks it. Rejects with StartError, FormatError or DiskError. */
-async function checkData(dataDir: string): Promise<void> {
-  await checkFolderFormat(await HostDisk.open(dataDir));
+async function checkData(dataDir: string): Promise<PinnedFolder> {
+  const disk = await HostDisk.open(dataDir);
+  await checkFolderFormat(disk);
   const [additional] = otherProcessesIn(dataDir);
   // Without its data, process 1 could bootstrap a new cluster.
   if (additional !== undefined && !hasNode(dataDir))
@@ -323,18 +343,28 @@ async function checkData(dataDir: string): Promise<void> {
       `it has the data of process ${additional}, but not that of process 1`,
     );
   await checkFolder(dataDir);
+  return disk.root;
 }
 
-/** Creates a folder for the sockets between the processes. Only this user can enter it. */
+/**
+ * Creates a folder for the sockets between the processes. Only this user can enter it. Each start has another name, so
+ * that the processes of two servers never meet, not even if one gets a copy of the other's data folder.
+ */
 function makeSocketFolder(dataDir: string): string {
-  const folder = join(dataDir, '.sockets');
   // The system would cut a longer path, and could create the socket outside of the folder.
-  const fits = (path: string): boolean => Buffer.byteLength(path) <= socketFolderBytesMax;
-  if (!fits(folder))
-    return mkdtempSync(join(fits(join(tmpdir(), 'tuplet-XXXXXX')) ? tmpdir() : '/tmp', 'tuplet-'));
-  mkdirSync(folder, { recursive: true });
-  chmodSync(folder, 0o700);
-  return folder;
+  const fits = (prefix: string): boolean =>
+    Buffer.byteLength(`${prefix}XXXXXX`) <= socketFolderBytesMax;
+  const prefixes = [join(dataDir, '.sockets-'), join(tmpdir(), 'tuplet-')];
+  return mkdtempSync(prefixes.find(fits) ?? '/tmp/tuplet-');
+}
+
+function deleteSocketFolder(data: PinnedFolder, folder: string): void {
+  try {
+    const path = dirname(folder) === data.path ? data.reach(basename(folder)) : folder;
+    rmSync(path, { recursive: true, force: true });
+  } catch {
+    // The data folder was replaced. Its next server deletes the sockets.
+  }
 }
 
 /** Whether a node has joined the cluster, and no longer has a replica of the map. */

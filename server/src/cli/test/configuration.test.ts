@@ -182,6 +182,7 @@ const served: Readonly<Record<string, string>> = {
   'event-bytes': '0',
   'event-age': '1.5m',
   'erase-every': '2h',
+  'ignore-long-outage': 'true',
   'memory-bytes': '1.5GiB',
   'large-memory-bytes': '1GB',
   'log-level': 'warn',

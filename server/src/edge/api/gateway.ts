@@ -18,6 +18,7 @@ import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Router } from '../../node/router/router.ts';
 import { hostClock } from '../../node/system/clock.ts';
 import { listenInFolder } from '../../node/system/folder-socket.ts';
+import type { PinnedFolder } from '../../node/system/pinned-folder.ts';
 import type { AccessControl } from '../access/access-control.ts';
 import type { Caller } from '../access/caller.ts';
 import type { AdminPorts } from './admin/admin.ts';
@@ -269,8 +270,8 @@ export class Gateway {
     return gateway;
   }
 
-  /** Also accepts clients at the socket in a data folder, whose lock the node must have. `folder` must be absolute. */
-  async listenInFolder(folder: string, failed: GatewayOptions['failed']): Promise<void> {
+  /** Also accepts clients at the socket in a data folder, whose lock the node must have. */
+  async listenInFolder(folder: PinnedFolder, failed: GatewayOptions['failed']): Promise<void> {
     await listenInFolder(this.#port.local, folder, connectionsMax);
     this.#port.local.on('error', failed);
   }

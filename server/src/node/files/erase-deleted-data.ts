@@ -50,6 +50,21 @@ export class Eraser {
     this.#nextMs = clock.monotonicMs() + Math.min(eraseMs, firstMsMax);
   }
 
+  /**
+   * For a node that may run only for seconds. Its first round is due at the first multiple of `eraseMs` on the
+   * partitions' clocks since it last ran, which needs no stored date.
+   */
+  catchUp(nowMs: number): void {
+    for (const group of this.#parts.groups.partitions) {
+      if (group.epoch === undefined || group.clockBeforeLeadMs === 0) continue;
+      const everyMs = Math.max(1, this.#eraseMs);
+      const dueMs = (Math.floor(group.clockBeforeLeadMs / everyMs) + 1) * everyMs;
+      this.#nextMs = Math.min(this.#nextMs, nowMs + dueMs - group.timestampMs(nowMs));
+    }
+    this.#pollAtMs = nowMs;
+    this.tick(nowMs);
+  }
+
   /** Call it after each turn. */
   tick(nowMs: number): void {
     const { storage, groups, life } = this.#parts;

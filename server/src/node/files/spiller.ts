@@ -78,6 +78,12 @@ export class Spiller {
     this.#poke();
   }
 
+  /** Resolves when the next step has ended, or with false if none is due. */
+  async step(): Promise<boolean> {
+    this.#poke();
+    return (await this.#running?.then(() => true)) ?? false;
+  }
+
   /** Starts no more work. Resolves when the current step has ended. */
   async stop(): Promise<void> {
     this.#isStopping = true;

@@ -110,6 +110,9 @@ export interface GroupSurroundings {
   readonly payloads: Payloads;
   /** Wall clock time in Unix milliseconds. */
   wallMs(): number;
+  /** See `HostOptions`. */
+  readonly countsLongOutage?: (() => boolean) | undefined;
+  readonly onLongOutage?: ((outageMs: number) => void) | undefined;
   /** The cluster map, of which only the level of the cluster is read. */
   readonly map: { readonly level: number };
 }
@@ -205,6 +208,8 @@ export abstract class Group<Command, Outcome = unknown> {
   #leadership: Leadership | undefined;
   // The last term in which this replica led. It must not lead twice in a term.
   #ledTerm = 0;
+  /** The group's clock before this replica last began to lead. 0 in a new group. */
+  clockBeforeLeadMs = 0;
   // Invariant: sorted by index, and all above the applied index.
   readonly #proposals = new Fifo<Proposal<Outcome>>();
   /** Size of the payloads of these proposals, in bytes. */
@@ -695,10 +700,14 @@ export abstract class Group<Command, Outcome = unknown> {
   #beginLeadership(term: Term, nowMs: number): void {
     const lastTimestampMs = this.#logEndMs(nowMs);
     const votedMs = this.#votedWallMs(term);
-    // A jump of more than `outageMsMax` may come from wrong wall clocks, so it is ignored here. If
+    // A jump of more than `outageMsMax` may come from wrong wall clocks, so a cluster ignores it here. If
     // it was a real outage, `ClockWatch` sets the clock later (semantics 4.33).
     const canSet = this.clockSetBy !== undefined && lastTimestampMs > 0;
-    const wallMs = canSet && votedMs - lastTimestampMs > outageMsMax ? lastTimestampMs : votedMs;
+    const isLong = canSet && votedMs - lastTimestampMs > outageMsMax;
+    const isIgnored = isLong && this.#around.countsLongOutage?.() !== true;
+    if (isLong && !isIgnored) this.#around.onLongOutage?.(votedMs - lastTimestampMs);
+    this.clockBeforeLeadMs = lastTimestampMs;
+    const wallMs = isIgnored ? lastTimestampMs : votedMs;
     const timestamps = new TimestampClock({ lastTimestampMs, wallMs, nowMs });
     const leadIndex = Number.MAX_SAFE_INTEGER as LogIndex;
     const leadership: Leadership = { term, timestamps, leadIndex, barrierIndex: 0 };

@@ -85,11 +85,13 @@ export class GroupMaker {
   }
 
   #around(): GroupSurroundings {
-    const { clock } = this.#options;
+    const { clock, countsLongOutage, onLongOutage } = this.#options;
     const { map } = this.#recovered;
     return {
       payloads: this.#payloads.ofGroup(),
       wallMs: () => clock.wallMs(),
+      countsLongOutage,
+      onLongOutage,
       map,
     };
   }

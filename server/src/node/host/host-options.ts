@@ -60,6 +60,10 @@ export interface HostOptions {
   readonly scrubPauseMs?: number | undefined;
   /** How often the node erases deleted data from its folder, in ms. Default: every hour. */
   readonly eraseMs?: number | undefined;
+  /** Whether a new leader also counts more than `outageMsMax` as an outage (semantics 4.33). Default: no. */
+  readonly countsLongOutage?: () => boolean;
+  /** Called by each partition that has counted such an outage, with its length in ms. */
+  readonly onLongOutage?: (outageMs: number) => void;
   /**
    * Whether snapshots contain a hash of the state, which the next start verifies. Only for tests
    * and the simulator, because hashing reads the whole state.

@@ -125,6 +125,17 @@ export class PartitionHost {
     }
   }
 
+  /**
+   * Erases deleted data and writes snapshots, if that is due. A node that runs only for moments would never finish them
+   * in the background, and its log would grow forever.
+   */
+  async catchUp(): Promise<void> {
+    const { eraser, spiller, snapshotter, storage, life, loop } = this.#parts;
+    eraser.catchUp(loop.nowMs);
+    while (life.isServing && storage.reserveState() === 'ok')
+      if (!(await spiller.step()) && !(await snapshotter.step())) return;
+  }
+
   /** Connects a host that was opened without `peers` to other nodes. */
   connect(peers: Peers): void {
     this.#parts.connect(peers);
@@ -558,6 +569,11 @@ export class PartitionHost {
   /** Ends the host at once, for use if `close` takes too long. The log stays on disk as it is. */
   abandon(): void {
     this.#parts.life.abandon();
+  }
+
+  /** Ends the host at once, and calls `onFatal`. */
+  fail(error: Error): void {
+    this.#parts.life.fail(error);
   }
 
   async #settleDown(): Promise<void> {

@@ -29,6 +29,7 @@ export class StartError extends Error {
     | 'PROCESS_MISSING'
     | 'KOFFI_MISSING'
     | 'FOLDER_OTHER'
+    | 'FOLDER_REPLACED'
     | 'CERTIFICATES'
     | 'CERTIFICATE_EARLY'
     | 'BACKUP_OTHER';

@@ -177,6 +177,12 @@ export class Snapshotter {
       });
   }
 
+  /** Resolves when the next step has ended, or with false if none is due. */
+  async step(): Promise<boolean> {
+    this.poke();
+    return (await this.#running?.then(() => true)) ?? false;
+  }
+
   /** Whether it takes longer to apply the entries after the newest snapshot than to write and load another one. */
   hasLongTail({ id, appliedIndex, stateBytes }: AnyGroup): boolean {
     const entries = appliedIndex - (this.#storage.snapshots.newest(id)?.mark.index ?? 0);

@@ -1,7 +1,7 @@
 /** The disk of a real node: a folder in the file system. */
 import * as fs from 'node:fs';
 import { constants } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import {
   type Cancel,
@@ -13,8 +13,9 @@ import {
 import { StartError } from '../recovery/start-error.ts';
 import { keepSpareFile, openNow, whenFileIsFree } from './file-limit.ts';
 import { libcFunction } from './libc.ts';
-import { lockFolder } from './lock.ts';
+import { type FolderLock, lockFolder } from './lock.ts';
 import { fileMode, makeFolders, syncFolder } from './make-folders.ts';
+import { PinnedFolder, replaced, whatIsAt } from './pinned-folder.ts';
 
 const kinds: Readonly<Record<string, DiskErrorKind>> = {
   ENOSPC: 'full',
@@ -33,6 +34,7 @@ export function diskErrorOf(error: NodeJS.ErrnoException): DiskError {
 
 /** Throws an error of `node:fs` as a DiskError. */
 function fail(error: unknown): never {
+  if (error instanceof DiskError || error instanceof StartError) throw error;
   throw diskErrorOf(error as NodeJS.ErrnoException);
 }
 
@@ -69,13 +71,25 @@ function loadFallocate(): ReturnType<typeof libcFunction> {
   }
 }
 
+/** So many bytes at the start of a write show whether it is still in its file. */
+const probeBytes = 16;
+
 class HostFile implements DiskFile {
+  /** The path at which the user sees it. */
+  path: string;
   readonly #descriptor: number;
+  readonly #disk: HostDisk;
+  readonly #onClose: () => void;
+  /** The offset of the last `writeThrough`, unless that began with zeros. */
+  #lastOffset: number | undefined;
   /** A descriptor with O_DSYNC, if possible. Undefined until the first `writeThrough`. */
   #synced: number | undefined;
 
-  constructor(descriptor: number) {
+  constructor(descriptor: number, path: string, disk: HostDisk, onClose: () => void) {
+    this.path = path;
     this.#descriptor = descriptor;
+    this.#disk = disk;
+    this.#onClose = onClose;
   }
 
   write(offset: number, bytes: Uint8Array): Promise<void> | undefined {
@@ -93,11 +107,30 @@ class HostFile implements DiskFile {
   /**
    * One call in a thread of the pool. With a separate write, the main thread would wait while the
    * file system is busy with a sync of another process, for 0.5 ms on average on a busy machine.
+   *
+   * The log acknowledges writes after this. So it rejects with StartError if the user would not find them.
    */
   async writeThrough(offset: number, bytes: Uint8Array): Promise<void> {
     this.#synced ??= await this.#openSynced();
     await writeAll(this.#synced, offset, bytes);
     if (this.#synced === this.#descriptor) await this.sync();
+    const found = whatIsAt(this.path, this.#descriptor);
+    // If only this file is missing, that is damage, which the node repairs from its memory.
+    if (found === 'nothing') this.#disk.check();
+    if (found === 'other' || this.#isOverwritten()) throw replaced(this.path);
+    this.#lastOffset = isZero(bytes.subarray(0, probeBytes)) ? undefined : offset;
+  }
+
+  /** `cp` writes into an existing file. An older copy has zeros, or nothing, in place of the last write. */
+  #isOverwritten(): boolean {
+    if (this.#lastOffset === undefined) return false;
+    const bytes = new Uint8Array(probeBytes);
+    try {
+      fs.readSync(this.#descriptor, bytes, 0, probeBytes, this.#lastOffset);
+    } catch (error) {
+      fail(error);
+    }
+    return isZero(bytes);
   }
 
   /** Opens the file again, whatever its name is now. Without /proc, returns the first descriptor. */
@@ -139,14 +172,20 @@ class HostFile implements DiskFile {
   }
 
   truncate(size: number): Promise<void> {
+    this.#lastOffset = undefined;
     return truncateFile(this.#descriptor, size).catch(fail);
   }
 
   async close(): Promise<void> {
+    this.#onClose();
     const synced = this.#synced;
     if (synced !== undefined && synced !== this.#descriptor) await closeFile(synced).catch(fail);
     await closeFile(this.#descriptor).catch(fail);
   }
+}
+
+function isZero(bytes: Uint8Array): boolean {
+  return bytes.every((byte) => byte === 0);
 }
 
 async function writeAll(descriptor: number, offset: number, bytes: Uint8Array): Promise<void> {
@@ -161,21 +200,44 @@ async function writeAll(descriptor: number, offset: number, bytes: Uint8Array): 
   }
 }
 
-/** A folder with access for its owner only, including its files. */
+/**
+ * A folder with access for its owner only, including its files. It stays with the folder that it has opened, also if
+ * the path then names another one.
+ */
 export class HostDisk implements Disk {
-  readonly #root: string;
+  readonly root: PinnedFolder;
+  /** The subfolders that were used so far, by name. */
+  readonly #folders = new Map<string, PinnedFolder>();
+  readonly #files = new Set<HostFile>();
+  #lock: FolderLock | undefined;
 
-  private constructor(root: string) {
-    this.#root = root;
+  private constructor(root: PinnedFolder) {
+    this.root = root;
   }
 
   /**
    * Opens the folder and creates it durably if it is missing (mode 0700). Rejects with DiskError.
    */
   static async open(root: string): Promise<HostDisk> {
-    await makeFolders(root).catch(fail);
-    keepSpareFile();
-    return new HostDisk(root);
+    try {
+      await makeFolders(root);
+      keepSpareFile();
+      return new HostDisk(new PinnedFolder(resolve(root)));
+    } catch (error) {
+      return fail(error);
+    }
+  }
+
+  /** Throws StartError if the folder, a subfolder or the lock file was replaced. */
+  check(): void {
+    this.root.check();
+    for (const folder of this.#folders.values()) folder.check();
+    if (this.#lock?.isReplaced()) throw replaced(join(this.root.path, 'lock'));
+  }
+
+  /** Lets go of the folder, so that its file system can be unmounted. Call it when no operation is running. */
+  close(): void {
+    for (const folder of [this.root, ...this.#folders.values()]) folder.close();
   }
 
   open(name: string): Promise<DiskFile> {
@@ -194,15 +256,17 @@ export class HostDisk implements Disk {
       const bytes = Buffer.allocUnsafe(size);
       return bytes.subarray(0, fs.readSync(descriptor, bytes, 0, size, offset));
     } catch (error) {
-      return fail(error);
+      return this.#fail(error);
     } finally {
       if (descriptor !== undefined) fs.closeSync(descriptor);
       keepSpareFile();
     }
   }
 
-  rename(from: string, to: string): Promise<void> {
-    return renameFile(this.#path(from), this.#path(to)).catch(fail);
+  async rename(from: string, to: string): Promise<void> {
+    await renameFile(this.#path(from), this.#path(to)).catch(this.#fail);
+    const old = join(this.root.path, from);
+    for (const file of this.#files) if (file.path === old) file.path = join(this.root.path, to);
   }
 
   /** Copies the file if the file system has no hard links, as on some network and Docker volumes. */
@@ -210,20 +274,21 @@ export class HostDisk implements Disk {
     try {
       await linkFile(this.#path(from), this.#path(to));
     } catch {
-      await copyFile(this.#path(from), this.#path(to), fs.constants.COPYFILE_EXCL).catch(fail);
+      const { COPYFILE_EXCL } = fs.constants;
+      await copyFile(this.#path(from), this.#path(to), COPYFILE_EXCL).catch(this.#fail);
       const copy = await this.open(to);
       await copy.sync().finally(() => copy.close());
     }
   }
 
-  remove(name: string): Promise<void> {
-    return unlinkFile(this.#path(name)).catch(fail);
+  async remove(name: string): Promise<void> {
+    await unlinkFile(this.#path(name)).catch(this.#fail);
   }
 
   async list(folder: string): Promise<readonly string[]> {
     try {
       const found = await whenFileIsFree(() =>
-        readDirectory(this.#path(folder), { withFileTypes: true }).catch(fail),
+        readDirectory(this.#pathIn(folder), { withFileTypes: true }).catch(this.#fail),
       );
       return found
         .filter((each) => each.isFile())
@@ -236,29 +301,63 @@ export class HostDisk implements Disk {
   }
 
   async makeFolder(folder: string): Promise<void> {
-    await makeDirectory(this.#path(folder), { recursive: true, mode: 0o700 }).catch(fail);
+    // Not `recursive`, which would never return if the data folder was removed.
+    await makeDirectory(this.#pathIn(folder), { mode: 0o700 }).catch((error) => {
+      if (error.code !== 'EEXIST') this.#fail(error);
+    });
   }
 
   async syncFolder(folder: string): Promise<void> {
-    await whenFileIsFree(() => syncFolder(this.#path(folder)).catch(fail));
+    await whenFileIsFree(() => syncFolder(this.#pathIn(folder)).catch(this.#fail));
   }
 
   async lock(): Promise<Cancel> {
     try {
-      return lockFolder(this.#root);
+      this.#lock = lockFolder(this.root.reach(), this.root.path);
+      return this.#lock.unlock;
     } catch (error) {
-      if (error instanceof DiskError || error instanceof StartError) throw error;
-      return fail(error);
+      return this.#fail(error);
     }
   }
 
   #path(name: string): string {
-    return join(this.#root, name);
+    const slash = name.indexOf('/');
+    return this.#pathIn(name.slice(0, Math.max(slash, 0)), name.slice(slash + 1));
   }
 
+  #pathIn(folder: string, name = ''): string {
+    if (folder === '') return this.root.reach(name);
+    let pinned = this.#folders.get(folder);
+    if (pinned === undefined) {
+      const via = this.root.reach(folder);
+      try {
+        pinned = new PinnedFolder(join(this.root.path, folder), via);
+      } catch {
+        // Usually it does not exist yet. The operation itself reports any cause.
+        return join(via, name);
+      }
+      this.#folders.set(folder, pinned);
+    }
+    return pinned.reach(name);
+  }
+
+  /** Like `fail`, but with the user's paths. A replaced folder must not look like a missing file. */
+  readonly #fail = (error: unknown): never => {
+    this.check();
+    if (error instanceof Error)
+      for (const folder of [this.root, ...this.#folders.values()])
+        error.message = folder.shown(error.message);
+    return fail(error);
+  };
+
   async #descriptor(name: string, flags: number): Promise<DiskFile> {
-    const path = this.#path(name);
-    const open = (): Promise<number> => openFile(path, flags, fileMode).catch(fail);
-    return new HostFile(await whenFileIsFree(open));
+    const open = (): Promise<number> =>
+      openFile(this.#path(name), flags, fileMode).catch(this.#fail);
+    const descriptor = await whenFileIsFree(open);
+    const file: HostFile = new HostFile(descriptor, join(this.root.path, name), this, () =>
+      this.#files.delete(file),
+    );
+    this.#files.add(file);
+    return file;
   }
 }

@@ -5,22 +5,31 @@ import { connect, type Server } from 'node:net';
 import { dirname } from 'node:path';
 import { socketIn, socketProblem } from '@tuplet/proto';
 import { fileMode } from './make-folders.ts';
+import type { PinnedFolder } from './pinned-folder.ts';
 
-/** Replaces the socket of an earlier process, so the caller must have the folder's lock. `folder` must be absolute. */
+/** Replaces the socket of an earlier process, so the caller must have the folder's lock. */
 export async function listenInFolder(
   server: Server,
-  folder: string,
+  folder: PinnedFolder,
   backlog: number,
 ): Promise<void> {
-  const problem = socketProblem(folder);
+  const problem = socketProblem(folder.path);
   if (problem !== undefined) throw new Error(problem);
-  const path = socketIn(folder);
-  await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-  // A copy of the folder can have lost its permissions.
-  await chmod(dirname(path), 0o700);
-  await rm(path, { force: true });
-  await once(server.listen({ path, backlog }), 'listening');
-  await chmod(path, fileMode);
+  // Node.js removes this path when the server closes. By then, the user's path can lead to the socket of another node.
+  const path = socketIn(folder.reach());
+  try {
+    await mkdir(dirname(path), { mode: 0o700 }).catch((error) => {
+      if (error.code !== 'EEXIST') throw error;
+    });
+    // A copy of the folder can have lost its permissions.
+    await chmod(dirname(path), 0o700);
+    await rm(path, { force: true });
+    await once(server.listen({ path, backlog }), 'listening');
+    await chmod(path, fileMode);
+  } catch (error) {
+    if (error instanceof Error) error.message = folder.shown(error.message);
+    throw error;
+  }
 }
 
 /** Whether a process accepts connections at the socket of a folder. */

@@ -13,6 +13,7 @@ import { type Cancel, DiskError } from '../../base/environment.ts';
 import { StartError } from '../recovery/start-error.ts';
 import { libcFunction } from './libc.ts';
 import { fileMode } from './make-folders.ts';
+import { whatIsAt } from './pinned-folder.ts';
 
 const openFlags = fs.constants.O_RDWR | fs.constants.O_CREAT;
 /** LOCK_EX | LOCK_NB, on Linux, macOS and the BSDs. */
@@ -20,23 +21,39 @@ const exclusiveNow = 2 | 4;
 /** UV_FS_O_EXLOCK of libuv: Windows rejects every other `open` of the file with EBUSY. */
 const windowsExclusive = 0x1000_0000;
 
+export interface FolderLock {
+  readonly unlock: Cancel;
+  /** Whether another file or another content has taken the place of the lock file, as after a restore. */
+  isReplaced(): boolean;
+}
+
 /**
- * Locks a folder. Throws DiskError `locked` if another server uses it, and StartError if koffi cannot
- * be loaded.
+ * Locks a folder, which messages call `shown`. Throws DiskError `locked` if another server uses it, and StartError if
+ * koffi cannot be loaded.
  */
-export function lockFolder(root: string): Cancel {
+export function lockFolder(root: string, shown: string = root): FolderLock {
   const path = join(root, 'lock');
-  const descriptor = process.platform === 'win32' ? openExclusively(path) : openAndLock(path);
-  const held = descriptor === undefined ? [] : [descriptor];
+  const held: number[] = [];
   const unlock = (): void => {
     for (const each of held.splice(0)) fs.closeSync(each);
   };
-  if (descriptor === undefined || !lockItself(root, held)) {
+  try {
+    const lockFile = process.platform === 'win32' ? openExclusively : openAndLock;
+    // The folder comes first, so that a failed attempt creates no file.
+    const descriptor = lockItself(root, held) ? lockFile(path) : undefined;
+    if (descriptor === undefined)
+      throw new DiskError('locked', `another process${holder(path)} uses the data folder ${shown}`);
+    held.push(descriptor);
+    noteHolder(descriptor);
+    const noted = contentOf(descriptor);
+    const isReplaced = (): boolean =>
+      held.length > 0 &&
+      (whatIsAt(path, descriptor) === 'other' || contentOf(descriptor) !== noted);
+    return { unlock, isReplaced };
+  } catch (error) {
     unlock();
-    throw new DiskError('locked', `another process${holder(path)} uses the data folder ${root}`);
+    throw error;
   }
-  noteHolder(descriptor);
-  return unlock;
 }
 
 /**
@@ -47,14 +64,13 @@ function lockItself(root: string, held: number[]): boolean {
   if (process.platform === 'win32') return true;
   const descriptor = fs.openSync(root, fs.constants.O_RDONLY);
   held.push(descriptor);
-  return loadFlock()(descriptor, exclusiveNow) !== constants.errno.EWOULDBLOCK;
+  return flockNow(descriptor) !== constants.errno.EWOULDBLOCK;
 }
 
 /** Returns undefined if the file is locked already. */
 function openAndLock(path: string): number | undefined {
-  const flock = loadFlock();
   const descriptor = fs.openSync(path, openFlags, fileMode);
-  const errno = flock(descriptor, exclusiveNow);
+  const errno = flockNow(descriptor);
   if (errno === 0) return descriptor;
   fs.closeSync(descriptor);
   if (errno === constants.errno.EWOULDBLOCK) return undefined;
@@ -70,18 +86,29 @@ function openExclusively(path: string): number | undefined {
   }
 }
 
-function loadFlock(): (descriptor: number, operation: number) => number {
+/** Loaded on first use. */
+let flock: ReturnType<typeof libcFunction> | undefined;
+
+/** Locks an open file. Returns 0, or `errno`: EWOULDBLOCK if it is locked already. Throws StartError without koffi. */
+export function flockNow(descriptor: number): number {
   try {
-    return libcFunction('int flock(int fd, int operation)');
+    flock ??= libcFunction('int flock(int fd, int operation)');
   } catch (cause) {
     const message = `cannot lock the data folder, because the package koffi does not load on ${process.platform}-${process.arch}; run npm install on this machine, without --omit=optional`;
     throw new StartError('KOFFI_MISSING', message, { cause });
   }
+  return flock(descriptor, exclusiveNow);
 }
 
 function holder(path: string): string {
-  const pid = process.platform === 'win32' ? '' : fs.readFileSync(path, 'utf8').trim();
+  const canRead = process.platform !== 'win32' && fs.existsSync(path);
+  const pid = canRead ? fs.readFileSync(path, 'utf8').trim() : '';
   return pid && ` (pid ${pid})`;
+}
+
+function contentOf(descriptor: number): string {
+  const bytes = Buffer.alloc(16);
+  return bytes.toString('latin1', 0, fs.readSync(descriptor, bytes, 0, bytes.length, 0));
 }
 
 function noteHolder(descriptor: number): void {
@@ -89,6 +116,6 @@ function noteHolder(descriptor: number): void {
     fs.ftruncateSync(descriptor, 0);
     fs.writeSync(descriptor, `${process.pid}\n`, 0);
   } catch {
-    // Only operators read the content, so ignore errors such as a full disk.
+    // The lock works without the content, so ignore errors such as a full disk.
   }
 }

@@ -4,6 +4,7 @@ import { createServer, type Socket } from 'node:net';
 import { setRemoteAddress } from '@tuplet/proto/grpc-internals';
 import type { MutualTls } from '../links/peer-credentials.ts';
 import { tlsServer } from '../tls/tls-server.ts';
+import { PinnedFolder } from './pinned-folder.ts';
 
 /** Where to listen, and which connections to accept. */
 export interface ListenOptions {
@@ -52,7 +53,10 @@ export async function listenForPeers(
     tls === undefined
       ? createServer({ noDelay: true }, accept)
       : tlsServer(tls, { accept, onStranger });
-  const path = socketFolder && `${socketFolder}/${port}`;
+  // Node.js removes the path when the server closes. By then, the data folder can have been replaced.
+  const folder = socketFolder === undefined ? undefined : new PinnedFolder(socketFolder);
+  server.once('close', () => folder?.close());
+  const path = folder?.reach(String(port));
   if (path !== undefined) {
     rmSync(path, { force: true });
     server.prependListener('connection', nameCaller);

@@ -1,4 +1,4 @@
-import { spawnSync } from 'node:child_process';
+import { execSync, spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -54,14 +54,15 @@ async function openStorage(
   root: string,
   onFatal: (error: Error) => void,
   watch?: Watch,
-): Promise<OpenedStorage> {
+): Promise<OpenedStorage & { readonly disk: HostDisk }> {
   const disk = await HostDisk.open(root);
-  return await Storage.open(watch?.disk(disk) ?? disk, watch?.clock ?? hostClock, {
+  const opened = await Storage.open(watch?.disk(disk) ?? disk, watch?.clock ?? hostClock, {
     random: hostRandom,
     segmentBytes: 1024 * 1024,
     reserveBytesMin: 64 * 1024,
     onFatal,
   });
+  return { ...opened, disk };
 }
 
 function append(storage: Storage, index: number, bytes = 100): Promise<void> {
@@ -196,7 +197,7 @@ test('log and snapshots can be read back from a real folder', async (t) => {
 testOnDisk('a full file system behaves like the simulated one', 8, async (t, { folder: root }) => {
   const fatal: Error[] = [];
   const watch = new Watch();
-  const { storage } = await openStorage(root, (error) => fatal.push(error), watch);
+  const { storage, disk } = await openStorage(root, (error) => fatal.push(error), watch);
   await append(storage, 1);
   await watch.quiet();
   t.is(storage.reserveState(), 'ok');
@@ -229,6 +230,8 @@ testOnDisk('a full file system behaves like the simulated one', 8, async (t, { f
   t.is(again.recovered[0]?.entries.length, index);
   t.deepEqual(fatal, []);
   await again.storage.close();
+  // Otherwise the file system could not be unmounted.
+  for (const each of [disk, again.disk]) each.close();
 });
 
 test('a file can be read at once although the process has too many open files', (t) => {
@@ -260,4 +263,80 @@ test('`allocate` reports success only if the file has got the space', async (t) 
   const isAllocated = file.allocate?.(0, bytes);
   t.is(isAllocated, fs.statSync(join(root, 'reserve')).blocks * 512 >= bytes);
   t.false(file.allocate?.(-1, bytes), 'an error leaves the work to a write');
+});
+
+/** Shell commands that take the folder `data` away from its node. `copy` is an older copy, and the node uses `link`. */
+const replacements = {
+  moved: 'mv data old',
+  removed: 'rm -r data',
+  'replaced by a copy': 'mv data old && mv copy data',
+  'no longer the target of its link': 'ln -sfn copy link',
+  'emptied and restored': 'rm -r data/* && cp -a copy/. data',
+  'overwritten by a copy': 'cp -a copy/. data',
+  'given another subfolder': 'mv data/log old && mv copy/log data',
+  'given another segment': 'mv copy/log/1 data/log',
+};
+
+async function lockedDisk(t: ExecutionContext) {
+  const root = folder(t);
+  const run = (command: string): string => execSync(command, { cwd: root, encoding: 'utf8' });
+  run('mkdir data && ln -s data link');
+  const disk = await HostDisk.open(join(root, 'link'));
+  t.teardown(await disk.lock());
+  await disk.makeFolder('log');
+  const file = await disk.create('log/new');
+  t.teardown(() => file.close());
+  await disk.rename('log/new', 'log/1');
+  let offset = 0;
+  const append = async (): Promise<void> => {
+    offset += 100;
+    await file.writeThrough?.(offset, Uint8Array.of(1, 2, 3));
+  };
+  await append();
+  run('cp -a data copy');
+  await append();
+  return { root, disk, run, append };
+}
+
+for (const [name, command] of Object.entries(replacements))
+  test(`a write is not confirmed after its folder was ${name} [4.35]`, async (t) => {
+    const { root, run, append } = await lockedDisk(t);
+    run(command);
+    await t.throwsAsync(append, { message: new RegExp(`^${root}/link\\S* was removed, moved or`) });
+  });
+
+test('a disk never changes the folder that has taken the place of its own [4.35]', async (t) => {
+  for (const [command, other] of [
+    [replacements['replaced by a copy'], 'data'],
+    [replacements['given another subfolder'], 'data/log'],
+  ] as const) {
+    const { disk, run } = await lockedDisk(t);
+    run(command);
+    const before = run(`find ${other}`);
+    await Promise.allSettled([
+      disk.create('log/2').then((file) => file.close()),
+      disk.remove('log/1'),
+      disk.makeFolder('files'),
+    ]);
+    t.is(run(`find ${other}`), before);
+    t.throws(() => disk.check(), { message: /was removed, moved or replaced/ });
+  }
+});
+
+test('a restored lock file stops a node, but a missing file or new permissions do not [4.35]', async (t) => {
+  for (const command of ['mv copy/lock data', 'echo 1 > data/lock']) {
+    const { disk, run } = await lockedDisk(t);
+    run(command);
+    t.throws(() => disk.check(), { message: /link\/lock was removed, moved or replaced/ });
+  }
+  const { disk, run, append } = await lockedDisk(t);
+  run('chmod -R g+r data && rm data/lock data/log/1');
+  disk.check();
+  await append();
+});
+
+test('errors of a disk name the path that the user has given', async (t) => {
+  const { root, disk } = await lockedDisk(t);
+  await t.throwsAsync(disk.open('log/2'), { message: new RegExp(`'${root}/link/log/2'$`) });
+  await t.throwsAsync(disk.lock(), { message: new RegExp(` ${root}/link$`) });
 });

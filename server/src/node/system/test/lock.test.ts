@@ -41,21 +41,21 @@ test('two processes cannot share a folder, and a killed process unlocks it', asy
   t.throws(() => lockFolder(root), { message: new RegExp(`pid ${child.pid}`) });
   child.kill('SIGKILL');
   await once(child, 'exit');
-  t.notThrows(() => lockFolder(root)());
+  t.notThrows(() => lockFolder(root).unlock());
 });
 
 test('two servers in one process cannot share a folder, and a failed attempt keeps the lock', (t) => {
   const root = folder(t);
-  const unlock = lockFolder(root);
+  const { unlock } = lockFolder(root);
   t.throws(() => lockFolder(root), locked);
   t.throws(() => lockFolder(root), locked);
   unlock();
-  t.notThrows(() => lockFolder(root)());
+  t.notThrows(() => lockFolder(root).unlock());
 });
 
 test('a folder stays locked if its lock file is removed', (t) => {
   const root = folder(t);
-  t.teardown(lockFolder(root));
+  t.teardown(lockFolder(root).unlock);
   fs.rmSync(join(root, 'lock'));
   t.throws(() => lockFolder(root), locked);
 });
@@ -71,7 +71,7 @@ testWith([...container, 'true'], 'a server in another container locks the folder
 testWith(['flock', '--version'], 'old and new servers exclude each other', async (t) => {
   const root = folder(t);
   const path = join(root, 'lock');
-  const unlock = lockFolder(root);
+  const { unlock } = lockFolder(root);
   t.is(spawnSync('flock', ['-n', path, 'true']).status, 1);
   unlock();
   await start(t, ['flock', '-n', path, 'sh', '-c', 'echo locked; cat']);
@@ -82,5 +82,5 @@ test("a folder is locked even if the full disk cannot store the owner's name", (
   const root = folder(t);
   // This device rejects every write, like a full disk.
   fs.symlinkSync('/dev/full', join(root, 'lock'));
-  t.notThrows(() => lockFolder(root)());
+  t.notThrows(() => lockFolder(root).unlock());
 });

@@ -1,0 +1,75 @@
+/** The node of a folder that is open only for moments, with hours or days in between. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { encodeTemplate } from '@tuplet/proto';
+import test from 'ava';
+import { connect, metaOf, type Space } from '../../src/index.ts';
+import { type RunningNode, startNode } from '../../src/lifecycle/node.ts';
+import { hostClock } from '../../src/node/system/clock.ts';
+import { BareClient, methods } from '../gateway/client.ts';
+import { temporaryFolder } from './program.ts';
+
+const segmentBytes = 1_048_576;
+const minuteMs = 60_000;
+const hourMs = 60 * minuteMs;
+
+/** Starts a node as `open` does, with a system clock that is `aheadMs` ahead, and closes it after `work`. */
+async function run<Result>(
+  dataDir: string,
+  aheadMs: number,
+  work: (space: Space) => Promise<Result>,
+): Promise<Result> {
+  const clock = { ...hostClock, wallMs: () => hostClock.wallMs() + aheadMs };
+  const node = await startNode({ dataDir, isLocal: true, clock, segmentBytes });
+  try {
+    await using client = await connect(dataDir);
+    return await work(client.space('default'));
+  } finally {
+    await node.close();
+  }
+}
+
+test.serial('deleted data leaves a folder that is open only for moments [4.32]', async (t) => {
+  const folder = temporaryFolder(t);
+  const hasSecret = (): boolean => spawnSync('grep', ['-rq', 'secret', folder]).status === 0;
+  await run(folder, 0, async (space) => {
+    await space.writeMany([['kept'], ['secret']]);
+    await space.take(['secret']);
+  });
+  t.true(hasSecret());
+  await run(folder, 2 * hourMs, async (space) => t.is(await space.count(), 1));
+  t.false(hasSecret());
+});
+
+test.serial('a clock that was ahead once does not stop the time of a folder [4.33]', async (t) => {
+  const folder = temporaryFolder(t);
+  const aheadMinutes = (trueMs: number): Promise<number> =>
+    run(folder, trueMs, async (space) => {
+      await space.write(['now']);
+      const writtenMs = metaOf(await space.take(['now']))?.writtenAt?.toMilliseconds() ?? 0;
+      return Math.abs(Math.round((writtenMs - Date.now() - trueMs) / minuteMs));
+    });
+  await aheadMinutes(48 * hourMs);
+  t.true((await aheadMinutes(0)) > 47 * 60, 'the system clock may be the wrong one');
+  t.true((await aheadMinutes(minuteMs)) > 47 * 60);
+  t.is(await aheadMinutes(6 * minuteMs), 0);
+});
+
+test.serial('a start ends the sessions that the last node has opened itself [4.23]', async (t) => {
+  const [dataDir, crashed] = [temporaryFolder(t), temporaryFolder(t)];
+  const sessionsOf = (node: RunningNode): number =>
+    node
+      .states()
+      .flatMap(({ sessions }) => [...sessions.allHome()])
+      .filter(({ state }) => state === 'open').length;
+  const first = await startNode({ dataDir, listen: '127.0.0.1:0', segmentBytes });
+  t.teardown(() => first.close());
+  const client = new BareClient(first.address);
+  t.teardown(() => client.close());
+  const template = encodeTemplate([{ matchers: [], rest: true }]);
+  await client.call(methods.take, { space: 'default', template, wait: { seconds: 0, nanos: 0 } });
+  t.is(sessionsOf(first), 1);
+  execFileSync('cp', ['-a', `${dataDir}/.`, crashed]);
+  const second = await startNode({ dataDir: crashed, isLocal: true, segmentBytes });
+  t.teardown(() => second.close());
+  t.is(sessionsOf(second), 0);
+});
