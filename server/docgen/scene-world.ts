@@ -1,6 +1,7 @@
 /** The partitions of a drawing, each with a real leader, and a network that keeps messages in order. */
 
 import { assert } from '../src/base/assert.ts';
+import { CallMemory } from '../src/base/call-memory.ts';
 import type { LogIndex, PartitionId, RouterId, Term, TimestampMs } from '../src/base/ids.ts';
 import { Lineage } from '../src/core/cluster/lineage.ts';
 import type { Outcome } from '../src/core/partition/outcome.ts';
@@ -110,6 +111,7 @@ export class SimGroup {
         send: (to, message) => world.fromLeader(this.partition, to, message),
         merge: () => assert(false, 'no child merges here'),
         sendLeader: (to, message) => world.betweenLeaders(to, message),
+        callMemory: new CallMemory(),
         full: () => undefined,
         usedReserveBytes: () => 0,
         doneBytesMax: () => Number.POSITIVE_INFINITY,

@@ -1,4 +1,4 @@
-/** `npm run suite NAME...` runs suites of tests. Without a name, it lists them. */
+/** `npm run suite NAME` runs one suite of tests. Without a name, it lists them. */
 import { spawnSync } from 'node:child_process';
 import { probes, suites } from './suites.mjs';
 
@@ -14,7 +14,7 @@ function succeeds(command, stdio) {
 }
 
 function list() {
-  print('Usage: npm run suite NAME...\n');
+  print('Usage: npm run suite NAME\n');
   for (const [name, { about, needs }] of Object.entries(suites))
     print(`  ${name.padEnd(11)}${about}${needs.length > 0 ? `. Needs ${needs.join(', ')}` : ''}`);
 }
@@ -39,9 +39,8 @@ function run(name) {
 }
 
 const names = process.argv.slice(2);
-if (names.length > 0 && names.every((name) => Object.hasOwn(suites, name))) {
-  const statuses = names.map(run);
-  process.exitCode = statuses.includes(1) ? 1 : Math.max(...statuses);
+if (names.length === 1 && Object.hasOwn(suites, names[0])) {
+  process.exitCode = run(names[0]);
 } else {
   list();
   process.exitCode = names.length === 0 ? 0 : 2;

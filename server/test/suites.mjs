@@ -36,15 +36,13 @@ const churnedPages = 'TEST_SETUP=churning ava --concurrency 1';
 
 /** The steps of a suite are shell commands. They run in order, also after one has failed. */
 export const suites = {
-  basics: {
-    about: 'values, and the SDK against real servers. Part of `npm test`',
-    needs: [],
-    steps: [ava('server/dist/test/end-to-end'), ava('proto/dist/src')],
-  },
   core: {
-    about: 'Raft, partitions and the cluster map, without a real clock. Part of `npm test`',
+    about: '`npm test`: values, Raft, partitions, and the SDK against real servers',
     needs: [],
-    steps: [ava('server/dist/src/{base,schema,core}')],
+    steps: [
+      ava('server/dist/test/end-to-end'),
+      ava('proto/dist/src', 'server/dist/src/{base,schema,core}'),
+    ],
   },
   node: {
     about: 'storage, groups, routing, connections and the API, in one process',

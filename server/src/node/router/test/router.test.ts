@@ -855,7 +855,7 @@ test('a router rejects calls while its open ones use too much memory', (t) => {
 test('without room to wait, a few takes search once, and reads are rejected [10.17]', (t) => {
   const bench = new RouterBench({ callMemory: new CallMemory({ usableBytes: () => 1 }) });
   const take = (sequence: number) =>
-    bench.call(takeOf({ ...operation, sequence: sequence as Sequence }, template('job', any)));
+    bench.call(takeOf({ ...operation(), sequence: sequence as Sequence }, template('job', any)));
   const waiting = bench.call(read());
   t.is(reasonOf(bench.call(read()).answers[0]), 'WAITERS_EXHAUSTED');
   bench.sent();
