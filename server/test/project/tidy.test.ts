@@ -148,9 +148,9 @@ test('each test file belongs to one suite, and CI runs the suites', async (t) =>
   );
   const ci = text('.ci/run');
   t.deepEqual(
-    Object.keys(suites).filter((name) => !new RegExp(`^ *suite ${name}\\b`, 'm').test(ci)),
-    // It has its own workflow.
-    ['long'],
+    Object.keys(suites).filter((name) => !new RegExp(`^[^#\\n]*\\bsuite ${name}\\b`, 'm').test(ci)),
+    // `npm test` runs the first, and the other has its own workflow.
+    ['core', 'long'],
   );
 });
 

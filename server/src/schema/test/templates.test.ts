@@ -28,10 +28,13 @@ test('different templates are never confused, even in the same hash bucket', (t)
   }
 });
 
-test('a large template is not remembered', (t) => {
+test('only the last large template is remembered', (t) => {
   const cache = new TemplateCache();
-  const large = compiled(template('x'.repeat(1_000)));
-  t.not(cache.compiled(large, true), cache.compiled(large, true));
+  const large = (text: string) => cache.compiled(compiled(template(text.repeat(1_000))), true);
+  const first = large('x');
+  t.is(large('x'), first);
+  large('y');
+  t.not(large('x'), first);
 });
 
 test('small templates share memory, stay unchanged, and do not keep their source in memory', (t) => {

@@ -406,10 +406,7 @@ export class StateModel {
   }
 
   #settle(command: SettleCommand): Outcome {
-    const early = this.#begin(
-      command.operation,
-      command.claims.map(({ tuple }) => tuple),
-    );
+    const early = this.#begin(command.operation, this.#ownOf(command.space, command.claims));
     if (early !== undefined) return early;
     if (this.dropped.has(command.space)) return { kind: 'miss' };
     const lost: number[] = [];
@@ -721,7 +718,7 @@ export class StateModel {
   }
 
   #cancel(command: CancelCommand): Outcome {
-    const early = this.#begin(command.operation, [command.tuple]);
+    const early = this.#begin(command.operation, this.#ownOf(command.space, [command]));
     if (early !== undefined) return early;
     const tuple = this.tuples.get(command.tuple);
     const exists =
@@ -744,7 +741,7 @@ export class StateModel {
   }
 
   #renew(command: RenewCommand): Outcome {
-    const early = this.#begin(command.operation, [command.tuple]);
+    const early = this.#begin(command.operation, this.#ownOf(command.space, [command]));
     if (early !== undefined) return early;
     const tuple = this.tuples.get(command.tuple);
     const found = tuple?.space === command.space && !this.#over(tuple);
@@ -838,6 +835,11 @@ export class StateModel {
     );
     if (isEmpty) this.#blank(command.space);
     return { kind: 'done' };
+  }
+
+  /** A command does not know the tuples of other spaces. */
+  #ownOf(space: SpaceId, named: readonly { readonly tuple: TupleId }[]): TupleId[] {
+    return named.map(({ tuple }) => tuple).filter((id) => this.tuples.get(id)?.space === space);
   }
 
   /** An entry misses if an intent relies on one of the tuples that it changes. */

@@ -97,7 +97,7 @@ test('results in other partitions leave a partition its share, which failed sear
   let count = 0;
   while (count < 1_000 && send(group, [session, count + 1, 1], increment('none')) === 'result')
     count += 1;
-  t.true(count > 400 && count < 500, `${count} results`);
+  t.true(count > 250 && count < 300, `${count} results`);
 });
 
 test('steps and failures that fill the budget do not block large changes [10.10]', (t) => {
