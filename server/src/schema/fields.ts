@@ -76,7 +76,7 @@ export function writeTemplate(writer: Writer, field: number, template: Template)
 /** Reads a template and checks it against every limit (semantics §2). Waiters, reads and intents can keep it. */
 export function readTemplate(reader: Reader): Template {
   const start = reader.advance(reader.length());
-  const template = templates.compiled({ bytes: reader.bytes, start, end: reader.position }, true);
+  const template = templates.compiled({ bytes: reader.bytes, start, end: reader.position }, 'copy');
   if (!isProblem(template)) return template;
   throw malformed(`a template is invalid: ${template.field}: ${template.message}`);
 }

@@ -1,4 +1,4 @@
-/** Compiles templates, and shares those that outlive their message. */
+/** Compiles templates, and shares those of waiting calls. */
 import {
   compileTemplate,
   equalBytes,
@@ -49,6 +49,12 @@ class KeptBytes {
 }
 
 /**
+ * `view`: the template can point into its source. `copy`: it outlives its source. `shared`: a copy for a call that
+ * can wait. Only these are cached, so that other searches don't evict them.
+ */
+type TemplateUse = 'view' | 'copy' | 'shared';
+
+/**
  * Compiles templates and remembers those of waiting calls. The workers of a pool all use the same
  * template: they share one compiled object, so each tuple is matched once for all of them. Each
  * bucket keeps only its latest entry.
@@ -59,18 +65,15 @@ export class TemplateCache {
   /** The last large one. A call sends its template to many partitions in a row. */
   #large: Template | undefined;
 
-  /**
-   * Checks a template against every limit (semantics §2), unless it is known. `lasts`: for a template that can
-   * outlive its message. The result then does not keep the bytes of `source` in memory, and is remembered.
-   */
-  compiled(source: Run, lasts = false): Template | Problem {
+  /** Checks a template against every limit (semantics §2), unless it is known. */
+  compiled(source: Run, use: TemplateUse): Template | Problem {
     const { bytes, start, end } = source;
     const isLarge = end - start > keptBytesMax;
     const bucket = isLarge ? 0 : hash32(bytes, start, end) % lastingTemplatesMax;
     const known = isLarge ? this.#large : this.#known[bucket];
     if (known !== undefined && equalBytes(known.bytes, known.start, known.end, bytes, start, end))
       return known;
-    if (!lasts) return compileTemplate(bytes, start, end);
+    if (use === 'view') return compileTemplate(bytes, start, end);
     const own = bytes.subarray(start, end);
     const kept = isLarge
       ? { bytes: new Uint8Array(own), start: 0, end: own.length }
@@ -78,7 +81,7 @@ export class TemplateCache {
     const template = compileTemplate(kept.bytes, kept.start, kept.end);
     if (isProblem(template)) return template;
     if (isLarge) this.#large = template;
-    else this.#known[bucket] = template;
+    else if (use === 'shared') this.#known[bucket] = template;
     return template;
   }
 }

@@ -1,9 +1,11 @@
 /** The messages between routers, leaders and nodes in a `CoordinationBatch`. */
-import { DecodeError, malformed, Reader } from '@tuplet/proto';
+import { DecodeError, isProblem, malformed, Reader, type Template } from '@tuplet/proto';
 import { frameBytesMax } from '../../base/limits.ts';
+import { templates } from '../../schema/fields.ts';
 import {
   type CoordinationItem,
   readCoordinationItem,
+  type ToLeader,
   writeCoordinationItem,
 } from '../../schema/gen/coordination.ts';
 import { type BatchFormat, readBatch } from './batch.ts';
@@ -49,5 +51,14 @@ function readItem(reader: Reader, memory: PayloadMemory): CoordinationItem {
   const copy = memory.takeRest(reader);
   const item = readCoordinationItem(copy);
   if (copy.position !== copy.end) throw malformed('an item has unexpected bytes at its end');
+  if (item.kind === 'to-leader') shareTemplate(item.message);
   return item;
+}
+
+/** Lets a call that can wait share its template with others, see `TemplateCache`. */
+function shareTemplate(message: ToLeader): void {
+  if ((message.kind !== 'take' && message.kind !== 'read') || message.waitEnded) return;
+  const query: { template: Template } = message.query;
+  const lasting = templates.compiled(query.template, 'shared');
+  if (!isProblem(lasting)) query.template = lasting;
 }

@@ -145,7 +145,10 @@ export class RoutedSpace {
   }
 
   #findTarget(template: Uint8Array, field: string, lasts: boolean): Target | Failure {
-    const compiled = templates.compiled({ bytes: template, start: 0, end: template.length }, lasts);
+    const compiled = templates.compiled(
+      { bytes: template, start: 0, end: template.length },
+      lasts ? 'shared' : 'view',
+    );
     if (isProblem(compiled)) return rejectedArgument(compiled, field);
     const known = this.#spreadTargets.get(compiled);
     if (known !== undefined) return known;

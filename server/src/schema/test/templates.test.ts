@@ -13,14 +13,14 @@ test('waiting calls with equal templates share a copy, so their messages can be 
   const cache = new TemplateCache();
   const message = template('job', any);
   const again = message.slice();
-  const kept = cache.compiled(compiled(message), true);
+  const kept = cache.compiled(compiled(message), 'shared');
   message.fill(0);
-  t.is(cache.compiled(compiled(again), true), kept);
+  t.is(cache.compiled(compiled(again), 'shared'), kept);
 });
 
 test('different templates are never confused, even in the same hash bucket', (t) => {
   const cache = new TemplateCache();
-  const lasting = (value: number) => cache.compiled(compiled(template('job', value)), true);
+  const lasting = (value: number) => cache.compiled(compiled(template('job', value)), 'shared');
   for (let i = 0; i < 2_000; i += 1) {
     const found = lasting(i);
     t.is(lasting(i), found);
@@ -30,7 +30,7 @@ test('different templates are never confused, even in the same hash bucket', (t)
 
 test('only the last large template is remembered', (t) => {
   const cache = new TemplateCache();
-  const large = (text: string) => cache.compiled(compiled(template(text.repeat(1_000))), true);
+  const large = (text: string) => cache.compiled(compiled(template(text.repeat(1_000))), 'shared');
   const first = large('x');
   t.is(large('x'), first);
   large('y');
@@ -42,7 +42,7 @@ test('small templates share memory, stay unchanged, and do not keep their source
   const all = Array.from({ length: 100 }, (_, i) => {
     const source = compiled(template(i));
     const copy = source.bytes.slice(source.start, source.end);
-    const found = cache.compiled(source, true) as Template;
+    const found = cache.compiled(source, 'shared') as Template;
     t.not(found.bytes, source.bytes);
     source.bytes.fill(255);
     return { copy, found };
@@ -54,7 +54,7 @@ test('small templates share memory, stay unchanged, and do not keep their source
 test('a large template has its own memory', (t) => {
   const found = new TemplateCache().compiled(
     compiled(template('x'.repeat(1_000))),
-    true,
+    'shared',
   ) as Template;
   t.deepEqual([found.start, found.end], [0, found.bytes.length]);
 });

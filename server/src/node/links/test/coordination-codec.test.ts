@@ -316,7 +316,7 @@ test('calls that can wait with the same template share it, whatever other calls 
   t.is(arrived({ ...toLeaders.read(prng), ...waiting }), shared);
   t.is(arrived({ ...toLeaders.read(prng), ...waiting }), shared);
   const large = { ...workers, query: queryFor('x'.repeat(1_000)) };
-  t.not(arrived(large), arrived(large));
+  t.is(arrived(large), arrived(large), 'each partition gets the same large template');
 });
 
 function queryFor(value: string | number): Query {
