@@ -108,8 +108,8 @@ export const mergeMutants: readonly Mutant[] = [
     one(
       'M7: ids do not follow the clock',
       `${partition}/tuples/write.js`,
-      'counterAt(state));',
-      '0);',
+      'counter = counterAt(state.timestampMs)',
+      'counter = 0',
     ),
     one(
       'M8: a new partition repeats the counters of an old one',

@@ -59,8 +59,8 @@ export const transactionMutants: readonly Mutant[] = [
   one(
     'T4: reads ignore intents',
     reads,
-    'blocked.afterIntents(intents, Number.POSITIVE_INFINITY, run, giveUp)',
-    'blocked.afterIntents([], Number.POSITIVE_INFINITY, run, giveUp)',
+    'blocked.afterIntents(intents, Number.POSITIVE_INFINITY, after(run)',
+    'blocked.afterIntents([], Number.POSITIVE_INFINITY, after(run)',
   ),
   one('T4: takes ignore intents', blockedCalls, 'state.intents.protectorOf(row) ?? ', '', {
     file: `${partition}/apply.js`,
@@ -99,7 +99,7 @@ export const transactionMutants: readonly Mutant[] = [
   one(
     'T7: a commit without changes ignores intents',
     `${leader}/transactions/validations.js`,
-    'if (intent !== undefined)',
+    'if (intent !== undefined && !(wounds && hasWounded))',
     'if (false)',
   ),
   one(
@@ -123,7 +123,7 @@ export const transactionMutants: readonly Mutant[] = [
     'if (intent)\n                intents.push',
     'if (intent && position === 0)\n                intents.push',
   ),
-  one('T9: a change wakes no transaction', openReads, 'read.onChanged?.(pauseMs);', ''),
+  one('T9: a change wakes no transaction', openReads, 'read.onChanged?.();', ''),
   one('T9: a new tuple wakes no take', openReads, 'this.#waitingTakes.count > 0', 'false'),
   // On one node, the first transaction reaches all partitions before the second one begins.
   {

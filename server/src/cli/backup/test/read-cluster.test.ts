@@ -168,6 +168,9 @@ test('a cluster of another format is rejected', async (t) => {
   await t.throwsAsync(checkClusterFormat(client as never, signal), { message: /has format 99/ });
 });
 
+/** The start mark, the space and the end mark of an export. */
+const otherLines = 3;
+
 test('an export and a backup contain each tuple once, even if a leader was lost meanwhile', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-read-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
@@ -175,10 +178,10 @@ test('an export and a backup contain each tuple once, even if a leader was lost 
   const { client } = clientOf(1);
   t.is(await exportCluster(client, { file, space: undefined, signal, onGroup }), tuples);
   const lines = readFileSync(file, 'utf8').trimEnd().split('\n');
-  t.is(lines.length, 1 + tuples);
+  t.is(lines.length, otherLines + tuples);
   t.is(new Set(lines).size, lines.length);
   t.deepEqual(
-    lines.slice(1).map((line) => JSON.parse(line).tuple[1]),
+    lines.slice(2, -1).map((line) => JSON.parse(line).tuple[1]),
     Array.from({ length: tuples }, (_, each) => each),
     'oldest tuples first',
   );
@@ -197,7 +200,7 @@ test('an export that fails leaves no file, and a complete one is not overwritten
   t.deepEqual(readdirSync(folder), []);
   await exportCluster(clientOf(0).client, options);
   t.deepEqual(readdirSync(folder), ['all.ndjson']);
-  t.is(readFileSync(options.file, 'utf8').split('\n').length, 1 + tuples + 1);
+  t.is(readFileSync(options.file, 'utf8').split('\n').length, otherLines + tuples + 1);
   await t.throwsAsync(exportCluster(clientOf(0).client, options), { message: /already exists/ });
   t.deepEqual(readdirSync(folder), ['all.ndjson']);
 });
@@ -216,7 +219,7 @@ test('of two exports to one file, or two backups to one folder, one succeeds and
   );
   t.is(exported, 'whole');
   t.regex(exportRejected ?? '', /all.ndjson.part already exists: if no other export is writing it/);
-  t.is(readFileSync(file, 'utf8').split('\n').length, 1 + tuples + 1);
+  t.is(readFileSync(file, 'utf8').split('\n').length, otherLines + tuples + 1);
   const [backupRejected, backedUp] = await both(() =>
     writeBackup(from(clientOf(0).client), { folder: backup, signal, onGroup }),
   );

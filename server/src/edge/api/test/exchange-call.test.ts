@@ -8,6 +8,7 @@ test('thousands of messages that arrive together are processed one by one', (t) 
   let receive: (bytes: Buffer) => void = () => undefined;
   // Delivers the next message as soon as it is requested, like grpc-js.
   const call = {
+    decoder: {},
     start: (listener: { onReceiveMetadata(): void; onReceiveMessage: typeof receive }) => {
       receive = listener.onReceiveMessage;
       listener.onReceiveMetadata();

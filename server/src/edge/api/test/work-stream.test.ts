@@ -39,6 +39,7 @@ function resume(sessions: readonly number[], slices?: object) {
   const ports = {
     router: {
       call,
+      charges: { rejection: ignore, set: ignore, release: ignore },
       spaces: {
         lineage: new Lineage(1),
         resolve: () => ({ reason: 'SPACE_NOT_FOUND' }),
@@ -53,6 +54,9 @@ function resume(sessions: readonly number[], slices?: object) {
     },
     limits: {},
     workers: new Set(),
+    failed: (error: unknown) => {
+      throw error;
+    },
     isLeaving: () => false,
     soon: (run: () => void) => turns.push(run),
   };

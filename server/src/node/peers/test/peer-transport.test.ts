@@ -48,6 +48,7 @@ function write(call: number): ToLeader {
     schedule: undefined,
     trace: undefined,
     original: undefined,
+    counter: undefined,
   };
   const tuples = [{ slot: 1 as Slot, bytes: encodeTuple(['job', call]), ...rest }];
   const change = {
