@@ -59,7 +59,7 @@ export interface DiskFile {
    * Reserves disk space for `size` bytes of zeros at `offset`, without writing them. If this is missing
    * or returns false, write the zeros.
    */
-  allocate?(offset: number, size: number): boolean;
+  allocate?(offset: number, size: number): Promise<boolean>;
   /**
    * Reads up to `size` bytes from `offset`. Returns fewer only at the end of the file. The result
    * can use `scratch` if that is large enough, because allocating memory costs as much as reading.

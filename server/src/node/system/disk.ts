@@ -1,6 +1,5 @@
 /** The disk of a real node: a folder in the file system. */
 import * as fs from 'node:fs';
-import { constants } from 'node:os';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import {
@@ -12,7 +11,7 @@ import {
 } from '../../base/environment.ts';
 import { StartError } from '../recovery/start-error.ts';
 import { keepSpareFile, openNow, whenFileIsFree } from './file-limit.ts';
-import { libcFunction } from './libc.ts';
+import { pooledLibcFunction } from './libc.ts';
 import { type FolderLock, lockFolder } from './lock.ts';
 import { fileMode, makeFolders, syncFolder } from './make-folders.ts';
 import { PinnedFolder, replaced, whatIsAt } from './pinned-folder.ts';
@@ -61,13 +60,13 @@ const writeBytes = promisify(fs.write);
 const pooledWriteBytesMin = 64 * 1024;
 
 /** Linux's `fallocate`, loaded on first use. */
-let fallocate: ReturnType<typeof libcFunction> | undefined;
+let fallocate: ReturnType<typeof pooledLibcFunction> | undefined;
 
-function loadFallocate(): ReturnType<typeof libcFunction> {
+function loadFallocate(): ReturnType<typeof pooledLibcFunction> {
   try {
-    return libcFunction('int fallocate64(int fd, int mode, int64_t offset, int64_t size)');
+    return pooledLibcFunction('int fallocate64(int fd, int mode, int64_t offset, int64_t size)');
   } catch {
-    return () => constants.errno.ENOSYS;
+    return async () => false;
   }
 }
 
@@ -141,9 +140,9 @@ class HostFile implements DiskFile {
   }
 
   /** Returns false if `fallocate` fails or reserves nothing. The caller then writes zeros, which reports any cause. */
-  allocate(offset: number, size: number): boolean {
+  async allocate(offset: number, size: number): Promise<boolean> {
     fallocate ??= loadFallocate();
-    if (fallocate(this.#descriptor, 0, offset, size) !== 0) return false;
+    if (!(await fallocate(this.#descriptor, 0, offset, size))) return false;
     // ZFS reports success, but only makes the file longer.
     return fs.fstatSync(this.#descriptor).blocks * 512 >= offset + size;
   }

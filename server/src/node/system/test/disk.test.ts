@@ -260,9 +260,9 @@ test('`allocate` reports success only if the file has got the space', async (t) 
   t.teardown(() => file.close());
   const bytes = 1_024 * 1_024;
   // Not all file systems can allocate.
-  const isAllocated = file.allocate?.(0, bytes);
+  const isAllocated = await file.allocate?.(0, bytes);
   t.is(isAllocated, fs.statSync(join(root, 'reserve')).blocks * 512 >= bytes);
-  t.false(file.allocate?.(-1, bytes), 'an error leaves the work to a write');
+  t.false(await file.allocate?.(-1, bytes), 'an error leaves the work to a write');
 });
 
 /** Shell commands that take the folder `data` away from its node. `copy` is an older copy, and the node uses `link`. */
