@@ -1,14 +1,17 @@
 """Writes, takes, events, history and errors."""
 
 import asyncio
+import contextlib
 import functools
 import signal
 from datetime import timedelta
 
 import pytest
+from support import CHECKOUT
 
 import tuplet
-from tuplet import _notify
+import tuplet.testing
+from tuplet import _client, _notify
 
 
 async def test_a_cancelled_take_loses_no_tuple(space):
@@ -210,3 +213,18 @@ async def test_an_empty_filter_removes_nothing(client, create_space):
     assert len(await shop.jobs.history()) == 1
     with pytest.raises(ValueError, match="at least 1"):
         await shop.jobs.redrive(0)
+
+
+async def test_failures_that_are_far_apart_are_not_in_a_row(monkeypatch):
+    rows = []
+    monkeypatch.setattr(_client, "_IN_ROW_SECONDS", 0)
+    monkeypatch.setattr(_client, "pause_after", lambda failures, _: rows.append(failures) or 0)
+    with contextlib.ExitStack() as running:
+        command = ["node", CHECKOUT / "server/bin/tuplet.js"]
+        async with tuplet.connect(running.enter_context(tuplet.testing.server(command))) as client:
+            running.close()
+            reading = asyncio.create_task(client.space("default").read(("never",)))
+            while len(rows) < 3:
+                await asyncio.sleep(0.01)
+            reading.cancel()
+    assert set(rows) == {0}

@@ -42,6 +42,8 @@ _CLOSE_SECONDS = 5
 _TIMEOUT_MAX = 240
 # A server ends a call at once if its deadline is more than 24 days away.
 _DEADLINE_MAX = 20 * 86_400
+# A call can wait for days. An attempt that has lasted this long ends a row of failures.
+_IN_ROW_SECONDS = 60
 # After these errors, another server may answer.
 _UNFIT = {"CONNECTION_LOST", "NO_LEADER", "SHUTTING_DOWN"}
 _OPTIONS = [
@@ -329,9 +331,10 @@ class Client:
         until = math.inf if wait is None else time.monotonic() + seconds_of(wait)
         end = until + (self._timeout if timeout is None else min(seconds_of(timeout), _TIMEOUT_MAX))
         can_wait = "wait" in request.DESCRIPTOR.fields_by_name
-        definite = True
-        for failures in itertools.count():
+        definite, failures = True, 0
+        while True:
             self._check_open()
+            began = time.monotonic()
             if until != math.inf and can_wait:
                 request.wait.FromTimedelta(timedelta(seconds=max(0, until - time.monotonic())))
                 request.wait.SetInParent()
@@ -362,7 +365,10 @@ class Client:
             # For a busy tuple, the server has already waited.
             if not (error.retryable and resend) or error.reason == "TUPLE_BUSY":
                 raise error
+            if time.monotonic() - began > _IN_ROW_SECONDS:
+                failures = 0
             pause = pause_after(failures, error)
+            failures += 1
             if time.monotonic() + pause >= end:
                 raise TupletError("DEADLINE", f"gave up: {error.message}", error.fix, definite)
             await asyncio.sleep(pause)

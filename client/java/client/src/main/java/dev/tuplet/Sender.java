@@ -42,6 +42,9 @@ final class Sender {
   /** How long {@link #close} waits for calls in flight. */
   private static final long CLOSE_NANOS = 5_000_000_000L;
 
+  /** A call can wait for days. An attempt that has lasted this long ends a row of failures. */
+  private static final long IN_ROW_NANOS = 60_000_000_000L;
+
   /** After these errors, another node may answer. */
   private static final Set<String> UNFIT =
       Set.of("CONNECTION_LOST", "NO_LEADER", "SHUTTING_DOWN", "CONNECTIONS_EXHAUSTED");
@@ -312,6 +315,7 @@ final class Sender {
 
     private long id;
     private int failures;
+    private long sentNanos;
 
     /** False once an attempt may have had an effect. */
     private boolean definite = true;
@@ -353,6 +357,7 @@ final class Sender {
       if (call.hasRead()) call.getReadBuilder().setWait(wait);
       if (call.hasTake()) call.getTakeBuilder().setWait(wait);
       if (call.hasCommit()) call.getCommitBuilder().setWait(wait);
+      sentNanos = System.nanoTime();
       id = link.send(call, this);
     }
 
@@ -372,6 +377,7 @@ final class Sender {
       last = error;
       // A take is returned, not repeated (protocol K3). For a busy tuple, the server has waited.
       if (error.retryable() && !call.hasTake() && !error.reason().equals("TUPLE_BUSY")) {
+        if (System.nanoTime() - sentNanos > IN_ROW_NANOS) failures = 0;
         long pauseMs = error.pauseMs(failures++);
         later(wasCut ? 0 : pauseMs, this::attempt);
       } else fail(error);
