@@ -370,7 +370,7 @@ export function renewSessions(client: Client): void {
 }
 
 /**
- * Names the lock that `open` holds for a client in its data folder, or 0 for none. The client forgets the sessions of an
+ * Sets the id of the lock that `open` holds in the data folder, or 0 for none. The client forgets the sessions of an
  * earlier lock: their folder was replaced, and the new one can give their ids to other clients.
  */
 export function setProgram(client: Client, id: number): void {

@@ -84,7 +84,7 @@ const dataClasses: ReadonlySet<string> = new Set(['22', '23', '54', 'P0']);
 
 /** A table that exists. */
 export interface TableName {
-  /** Its name in the tables of transfers, however the program has spelt it. Only the schema `public` is left out. */
+  /** Its canonical name, as the `tuplet_` tables store it. It includes the schema, unless that is `public`. */
   readonly name: string;
   /** Quoted and with its schema, so that no type or part of a query can hide it. */
   readonly sql: string;

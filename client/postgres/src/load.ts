@@ -47,8 +47,8 @@ const batchRows = 500;
  * ```
  *
  * The tag needs named fields and a unique key. The call retries while the database or the space is down. It rejects if
- * the table is not safe for `writeBehind`, or a row does not fit the fields, and then undoes its changes. After you have
- * added a field, it loads only that column.
+ * the table is not safe for `writeBehind`, or a row does not fit the fields, and then undoes its changes. After
+ * you have added a field, it loads only that column.
  */
 export async function load(space: Space, type: NamedType, options: LoadOptions): Promise<number> {
   let count = 0;

@@ -98,7 +98,7 @@ class Pump {
     for (let isOpen = true; isOpen; ) isOpen = (await retry(() => this.#claimAndMove())) ?? false;
   }
 
-  /** Rows are deleted by their ids. An id that repeats would lose a row, and one that is null or rounded would repeat it. */
+  /** Rows are deleted by id. A repeated id would lose a row, and a null or rounded one would write a row twice. */
   async #checkId(): Promise<void> {
     const { rows } = await this.#run.database.query(
       `select from pg_attribute join pg_type on pg_type.oid = atttypid

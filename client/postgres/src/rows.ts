@@ -26,7 +26,7 @@ const deletedMax = 1_000;
 const retriedMax = 100;
 /** A longer id of a rejected row may not fit into an index, so it is hashed. */
 const idLengthMax = 500;
-/** An error shows so many characters of a value. */
+/** Maximum number of characters of a value in an error. */
 const shownMax = 100;
 
 /** Methods that change rows must run in a transaction. */
@@ -60,7 +60,7 @@ export class Rows {
     await this.#connection.query('delete from tuplet_rows where name = $1', [this.#owner]);
   }
 
-  /** Starts a full copy. It meets each row that is behind again. */
+  /** Starts a full copy. It also retries all rows that are behind, so their entries are deleted. */
   async beginCopy(): Promise<void> {
     const query = (text: string): Promise<unknown> => this.#connection.query(text, [this.#owner]);
     await this.#connection.query('delete from tuplet_rejected where name = $1', [this.#table.name]);
@@ -190,7 +190,7 @@ export class Rows {
     }
   }
 
-  /** The changes whose keys have rows. A key that the table cannot store has none, even if it finds that of another. */
+  /** The changes whose exact keys have rows. A key that the table would alter can match the row of another key. */
   async #withRows(changes: readonly RowChange[]): Promise<RowChange[]> {
     const present: RowChange[] = [];
     const search = async (some: readonly RowChange[]): Promise<void> => {

@@ -7,7 +7,7 @@ import type { ValueKind } from './values.ts';
 
 /** Options of `load` and `writeBehind`. */
 export interface TableOptions extends TransferOptions {
-  /** The names of triggers and cascading foreign keys that never change other rows with tuples. Others are refused. */
+  /** The triggers and cascading foreign keys to accept, by name. They must not change another row with a tuple. */
   readonly allow?: readonly string[];
 }
 

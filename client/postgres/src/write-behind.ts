@@ -179,7 +179,7 @@ class Writer {
   readonly #unconverted = new Map<string, Event>();
   /** Whether all tuples have come since the copy began. */
   #isSynced = false;
-  /** When to try rows again that are behind (`performance.now`). Infinite if there are none. */
+  /** When to retry the rows that are behind (`performance.now`). Infinite if there are none. */
   #retryAtMs = 0;
   /** The last reason for which rows were reported as behind. */
   #told: string | undefined;
@@ -232,7 +232,10 @@ class Writer {
     }
   }
 
-  /** Throws if the first load was interrupted, or if a field was added after it. Programs would read it as null, and write that. */
+  /**
+   * Throws if the first load was interrupted, or if a field was added after it. Programs would read that field as null,
+   * and overwrite its column.
+   */
   async #checkedLoad(): Promise<Loaded | undefined> {
     const { type, columns = [] } = this.#mapping;
     const { name } = this.#table;
@@ -337,7 +340,7 @@ class Writer {
     return position;
   }
 
-  /** Changes the rows of all tuples in these events, tries others again, and stores the position after the events. */
+  /** Changes the rows of all tuples in these events, retries rows that are behind, and stores the position. */
   async #store(
     events: readonly Event[],
     position: string | undefined,
@@ -421,7 +424,7 @@ class Writer {
     }
   }
 
-  /** Tries some rows again that are behind. Resolves with whether one has caught up: the next ones then follow at once. */
+  /** Retries some rows that are behind. Resolves with true if one has caught up. The next retry is then due at once. */
   async #retry(rows: Rows): Promise<boolean> {
     const due = (await rows.due()).map((change) => {
       const event = this.#unconverted.get(change.key);

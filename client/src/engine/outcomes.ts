@@ -14,8 +14,8 @@ import { errorOf } from './status.ts';
 
 /** Even an idle client tells the partitions to drop results of this many bytes (thresholds.md). */
 const largeResultBytes = 16_384;
-/** A call can wait for days. Its failures are not in a row if more than this many ms lie between them. */
-const inRowMs = 60_000;
+/** A call can wait for days, so its count of consecutive failures starts again after this many ms without one. */
+const failureGapMsMax = 60_000;
 
 /** A partition stores these errors as the result of a change. So they also hold for its earlier attempts. */
 const storedReasons: ReadonlySet<string> = new Set([
@@ -160,7 +160,8 @@ export class Outcomes {
 
   #forgetOldFailures(operation: Operation): void {
     const nowMs = this.#host.clock.nowMs();
-    if (nowMs - operation.failedMs > inRowMs) [operation.failures, operation.losses] = [0, 0];
+    if (nowMs - operation.failedMs > failureGapMsMax)
+      [operation.failures, operation.losses] = [0, 0];
     operation.failedMs = nowMs;
   }
 

@@ -129,7 +129,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
   #beforeFirst: string | undefined;
   /** When the last message arrived, or the notification began (`performance.now`). */
   #heardMs = performance.now();
-  /** Whether it has asked for `synced`, and still waits for it. */
+  /** True from a start with `sync` until `synced` arrives. */
   #sync: boolean;
   #began: () => void = () => {};
   readonly #caller: Caller | undefined;

@@ -10,7 +10,7 @@ import type { EngineClock, EngineRandom } from '../engine/environment.ts';
  */
 export const jumpMs = 1_000;
 
-/** Node.js warns of a delay that is negative or too long. A blocked process can be past a time. */
+/** Node.js warns of a delay that is negative or too long. A blocked process can compute a negative one. */
 export function timerMs(delayMs: number): number {
   return Math.min(Math.max(0, Math.ceil(delayMs)), timerMsMax);
 }

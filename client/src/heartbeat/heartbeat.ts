@@ -13,7 +13,7 @@ const heartbeatTickMs = 1_000;
 const heartbeatMomentMs = 50;
 /** Default time after which a blocked event loop counts as hung, in ms. */
 const stallTimeoutDefaultMs = 60_000;
-/** A lease of so many stall timeouts outlasts each block that the thread would bridge. */
+/** A lease longer than this many stall timeouts needs no thread: it outlasts any allowed block of the event loop. */
 const stallsPerLeaseMax = 10;
 
 /** The thread's input at the start. */

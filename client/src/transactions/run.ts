@@ -65,7 +65,7 @@ interface RunOwner {
   interrupt(why: Interruption): void;
 }
 
-/** The leader plans all earlier takes again for each read, so more would only time out. */
+/** Maximum number of tuples in one `takeMany`. The leader replans earlier takes at each read, so more time out. */
 const takenMax = 10_000;
 
 const readManyChecks = { ...orderChecks, limit: manyChecks.limit };

@@ -89,8 +89,8 @@ export interface Transaction {
   ): Promise<MatchedTuple<From> | undefined>;
 
   /**
-   * Takes all matches, or rejects with REQUEST_TOO_LARGE if there are more than 10,000. With `limit`, takes
-   * up to that many, and can return fewer although more match. With `min`, waits like `retry` until there are that many.
+   * Takes all matches, or rejects with REQUEST_TOO_LARGE if there are more than 10,000. With `limit`, takes up to that
+   * many, and can return fewer although more match. With `min`, waits like `retry` until there are that many.
    */
   takeMany<const From extends Template>(
     template: From,

@@ -40,8 +40,8 @@ export class Outage {
   }
 
   /**
-   * Call it after each event. True when two nodes can take the quorum of a partition with them that depends on a child,
-   * while the other nodes can merge that child.
+   * Call it after each event. True if a partition depends on a child, and would lose its quorum without two nodes
+   * that the merge of this child does not need.
    */
   isDue(): boolean {
     const { lineage, pendingChange } =

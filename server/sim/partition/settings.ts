@@ -93,8 +93,8 @@ export interface ClusterSettings {
  * leaders fail. `reads`: reads of many tuples wait while partitions have no leader. `transactions`: the
  * bank is busy while its partitions lose their leaders. `backups`: one snapshot of the cluster after the
  * other, over slow links. `machines`: as `moves`, with several nodes on a machine. `shop`: hardly any other
- * clients, while leaders fail and replicas move. `splits`: partitions split and merge all the time. `outages`: a very long
- * outage, with more nodes than replicas.
+ * clients, while leaders fail and replicas move. `splits`: partitions split and merge all the time. `outages`: a very
+ * long outage, with more nodes than replicas.
  */
 export const clusterProfiles = [
   'moves',

@@ -1,13 +1,13 @@
 /**
  * Counts the memory that calls leave behind on a node, for each space, and decides whether there is room for more
- * (decision 0008). What the log stores counts towards the budget of its space instead (`space-budgets.ts`).
+ * (decision 0008). Data in the log counts towards the budget of its space instead (`space-budgets.ts`).
  */
 import type { Template } from '@tuplet/proto';
 import type { SpaceId } from './ids.ts';
 
 /**
  * `waits` can last forever: waiting calls and streams. `requests` end by themselves: the reads of transactions,
- * searches, and calls that wait for a lock. Each has its own limit, so waits cannot keep out what they wait for.
+ * searches, and calls that wait for a lock. Each has its own limit, so waits cannot starve requests.
  */
 export type CallUse = 'waits' | 'requests';
 
@@ -39,7 +39,7 @@ export interface NoRoom {
 
 /** The share of the usable memory that each use can have. */
 const nodeShares: Readonly<Record<CallUse, number>> = { waits: 1 / 4, requests: 1 / 8 };
-/** The share of that which remains while the node is full. Not 0, because workers must drain it. */
+/** The share of those limits that remains while the node is full. Not 0, because workers must drain it. */
 const fullShare = 1 / 4;
 /** The share of a node's limit that one space can have. */
 const spaceShare = 3 / 4;
@@ -84,7 +84,7 @@ export class CallMemory {
     };
   }
 
-  /** Returns why a use must not grow, or undefined. Until then any size fits, so a large call cannot starve. */
+  /** Returns a rejection if a limit is reached. Below it, a call of any size fits, so large ones cannot starve. */
   rejection(space: SpaceId, use: CallUse, freesRoom = false): NoRoom | undefined {
     const { usableBytes, isFull, budgetBytes } = this.#options;
     const factor = freesRoom ? reserveFactor : 1;

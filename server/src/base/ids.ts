@@ -99,5 +99,5 @@ export function callKey(router: RouterId, call: CallId): string {
   return `${router}/${call}`;
 }
 
-/** Stands for the program in a node's own sessions (semantics 4.23, 4.34). Other programs have higher numbers. */
+/** The program id of a node's own sessions (semantics 4.23, 4.34). Other programs have higher ids. */
 export const nodeProgram = 1;

@@ -24,7 +24,7 @@ export interface ThreadInput {
   readonly waitMs: number;
 }
 
-/** The first message that is no warning says how the start has ended. After `serving`, `failed` can follow. */
+/** The first message other than a warning is the result of the start. After `serving`, `failed` can follow. */
 export type ThreadReport =
   | { readonly kind: 'serving' | 'not-needed' }
   | { readonly kind: 'failed' | 'warning'; readonly reason: string };

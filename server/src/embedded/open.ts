@@ -14,8 +14,8 @@ export interface OpenOptions extends Omit<ConnectOptions, 'allowExitOnIdle'> {
    */
   readonly memoryBytes?: number;
   /**
-   * By default, leases and delays keep running while a folder is closed. With true, a pause of more than 4 days does not
-   * count, so a system clock that is far ahead expires nothing. A URL ignores it.
+   * By default, leases and delays keep running while a folder is closed. With true, an outage of more than 4 days does
+   * not count, so a system clock that is far ahead expires nothing. A URL ignores it.
    */
   readonly ignoreLongOutage?: boolean;
 }

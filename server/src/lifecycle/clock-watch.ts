@@ -68,8 +68,8 @@ export class ClockWatch {
   }
 
   /**
-   * For a node that may run only for seconds: counts the time since an earlier start saw the same difference. Otherwise a
-   * partition's clock that is ahead would stay so, and time would stand still between the runs. Never rejects.
+   * For a node that may run only for seconds: counts the time since an earlier start saw the same difference. Otherwise
+   * a partition's clock that is ahead would never be set, and would stand still between runs. Never rejects.
    */
   async recall(disk: Disk): Promise<void> {
     const [difference] = this.#differences();
@@ -78,7 +78,7 @@ export class ClockWatch {
     const now: FirstDifference = { wallMs, clockMs: wallMs - difference.behindMs };
     const stored = await readJson(disk, differenceFile).catch(() => undefined);
     const first = { wallMs: Infinity, clockMs: Infinity, ...stored };
-    // A partition that has run for longer has had the time to follow, so that was another difference.
+    // If the partition has run for longer since then, its clock was set, and this is a new difference.
     if (first.wallMs <= wallMs && Math.abs(now.clockMs - first.clockMs) < 2 * followAfterMs) {
       this.#sinceMs -= wallMs - first.wallMs;
       this.#compare();

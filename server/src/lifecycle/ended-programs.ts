@@ -18,7 +18,7 @@ interface ProgramParts {
   readonly router: Pick<Router, 'call'>;
 }
 
-/** Call it at the start of a single node, before it accepts clients. Its own sessions are from an earlier process then. */
+/** Call it before a single node accepts clients. Until then, all its own sessions are from an earlier process. */
 export async function endEarlierPrograms(parts: ProgramParts): Promise<void> {
   await endPrograms(parts, [nodeProgram, ...findEnded(parts)]);
 }

@@ -160,7 +160,7 @@ export interface NodeOptions {
   readonly listen?: string;
   /**
    * Whether the node runs in a program. It then opens no port, and accepts clients only at the socket in `dataDir`. Its
-   * start also does the work that a short run would never reach.
+   * start also erases deleted data and writes snapshots, which a short run would never finish.
    */
   readonly isLocal?: boolean;
   /**
@@ -215,7 +215,7 @@ export interface NodeOptions {
   readonly eraseMs?: number;
   /** Whether a single server treats an outage of more than 4 days as a cluster does (semantics 4.33). Default: no. */
   readonly ignoreLongOutage?: boolean;
-  /** Gets the warning about such an outage, and completes it with the option to set. Default: log it. */
+  /** Gets the warning about such an outage, and must append the option to set. Default: log it. */
   readonly onLongOutage?: (text: string) => void;
   /**
    * `host:port` of the HTTP port for operators, with health checks and metrics. Port 0 picks a free
@@ -431,7 +431,7 @@ async function startMonitored(
   return runningNode(options, parts, serving);
 }
 
-/** Does what has become due while a folder was closed, and then watches it and its programs until the result is called. */
+/** Runs the work that became due while the folder was closed, and then watches the folder and its programs. */
 async function tendFolder(
   disk: Disk,
   { cluster, isLocal }: NodeOptions,

@@ -1,4 +1,7 @@
-/** Claims, workers and delays against a real node in this process (semantics §5 and §7). Bare calls send what the SDK would not. */
+/**
+ * Claims, workers and delays against a real node in this process (semantics §5 and §7). Bare calls send requests that
+ * the SDK would not.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import {

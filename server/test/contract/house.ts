@@ -71,9 +71,9 @@ let isSharing = false;
 let idle: Host | undefined;
 
 /**
- * Lets the tests of a file use one node after another, because a cluster needs longer to start than most tests to run. Each
- * test gets a new space `jobs` and new clients, but the clock and the counters of the node continue. A test gets a node of
- * its own if it passes options, even `{}`. A node is not used again after a failure, a split or a restart.
+ * Lets the tests of a file reuse a node in turn, because a cluster needs longer to start than most tests to run. Each
+ * test gets a new space `jobs` and new clients, but the clock and the counters of the node continue. A test gets its
+ * own node if it passes options, even `{}`. A node is not used again after a failure, a split or a restart.
  */
 export function shareNodes(): void {
   // Churn would use up the numbers of partitions.

@@ -9,14 +9,14 @@ import { BackupError } from './backup-error.ts';
 import { type Counts, exportFormat } from './export-line.ts';
 
 const chunkBytes = 65_536;
-/** Each costs a search in the target space. */
+/** Maximum number of tags in `lastLines`. Each costs a search in the target space. */
 const lastLinesMax = 32;
 
 export interface CheckedExport {
-  /** False if some lines are not between a start mark and an end mark, so that nothing shows a cut. */
+  /** False if some lines are outside a start mark and an end mark, so truncation cannot be detected. */
   readonly isMarked: boolean;
   readonly definitionLines: readonly string[];
-  /** The line of the last tuple of some tags. Workers take it last. */
+  /** The last tuple line of each tag. Workers take that tuple last, so it best shows an earlier import. */
   readonly lastLines: readonly string[];
 }
 

@@ -27,7 +27,7 @@ export async function checkFieldNames(
   definitionLines: readonly string[],
   { file, space: into, progress }: Target,
 ): Promise<void> {
-  /** What each space has, and what earlier lines give it. */
+  /** The definitions of each space, including those of earlier lines. */
   const known = new Map<string, readonly TagDefinition[]>();
   for (const line of definitionLines.map(parseLine)) {
     if (line.kind !== 'definition' || line.definition.fields === undefined) continue;

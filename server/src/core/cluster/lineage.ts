@@ -57,7 +57,7 @@ export class Lineage {
     return this.mergeOf(group) !== undefined && !this.partitions.includes(group as PartitionId);
   }
 
-  /** Whether the partition that has had this revision has merged. A newer partition may have its number now. */
+  /** Whether the partition that issued this revision has merged. A newer partition may have its number now. */
   hasMerged(partition: PartitionId, revision: number): boolean {
     return counterOfRevision(revision as LogIndex) < (this.mergeOf(partition)?.counter ?? 0);
   }

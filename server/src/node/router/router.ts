@@ -58,7 +58,7 @@ const accountPartitionBytes = 512;
 /** Memory of a waiting call in the router and on its Exchange, and what each partition and each read adds, in bytes. */
 const waitingCallBytes = 3_072;
 const waitingPartBytes = 256;
-/** So many takes without room to wait can search at a time. Thousands that retry would fill all partitions' queues. */
+/** How many takes without room to wait can search at a time. Thousands of retries would fill every queue. */
 const probesMax = 16;
 /** Small requests that cause much work: they make more calls, or keep the ids of all their matches. */
 const heavyKinds: ReadonlySet<Request['kind']> = new Set([
@@ -329,7 +329,7 @@ export class Router {
     return callBytes + partitions.length * accountPartitionBytes + contentBytes;
   }
 
-  /** What a call that waits counts as in the memory of its space. */
+  /** The memory that a waiting call holds in this router. */
   #chargeOf(request: Request, { streamBytes = 0 }: AnswerListener): Charge {
     const { partitions, template } = this.#targetOf(request);
     const parts =

@@ -131,9 +131,9 @@ export class RoutedSpace {
   }
 
   /**
-   * Compiles a template and finds the partitions that can contain matches. `lasts`: for waiting calls and reads of transactions.
-   * The result then does not keep the request's buffer in memory, and calls with the same template
-   * share the compiled one.
+   * Compiles a template and finds the partitions that can contain matches. `lasts`: for waiting calls and reads of
+   * transactions. The result then does not keep the request's buffer in memory, and calls with the same template share
+   * the compiled one.
    */
   target(template: Uint8Array, field: string, lasts = false): Target | Failure {
     if (template.length < largeTemplateBytes) return this.#findTarget(template, field, lasts);

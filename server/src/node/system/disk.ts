@@ -70,7 +70,7 @@ function loadFallocate(): ReturnType<typeof pooledLibcFunction> {
   }
 }
 
-/** So many bytes at the start of a write show whether it is still in its file. */
+/** How many bytes of the last write are read back, to detect that its file was overwritten. */
 const probeBytes = 16;
 
 class HostFile implements DiskFile {
@@ -107,7 +107,7 @@ class HostFile implements DiskFile {
    * One call in a thread of the pool. With a separate write, the main thread would wait while the
    * file system is busy with a sync of another process, for 0.5 ms on average on a busy machine.
    *
-   * The log acknowledges writes after this. So it rejects with StartError if the user would not find them.
+   * Rejects with StartError if the file or its folder was replaced, because the log acknowledges writes after this.
    */
   async writeThrough(offset: number, bytes: Uint8Array): Promise<void> {
     this.#synced ??= await this.#openSynced();
@@ -200,8 +200,8 @@ async function writeAll(descriptor: number, offset: number, bytes: Uint8Array): 
 }
 
 /**
- * A folder with access for its owner only, including its files. It stays with the folder that it has opened, also if
- * the path then names another one.
+ * A folder with access for its owner only, including its files. It keeps using the folder that it has opened, even if
+ * the path later names another one.
  */
 export class HostDisk implements Disk {
   readonly root: PinnedFolder;

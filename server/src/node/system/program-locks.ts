@@ -1,6 +1,6 @@
 /**
- * Each program that has opened a folder locks a file of its own there. The kernel frees the lock when the program ends, so
- * a free lock proves that it has ended, also in another container or before a reboot (semantics 4.34).
+ * Each program that has opened a folder locks a file of its own there. The kernel frees the lock when the program
+ * ends, so a free lock proves that it has ended, even in another container or before a reboot (semantics 4.34).
  */
 import { randomInt } from 'node:crypto';
 import * as fs from 'node:fs';

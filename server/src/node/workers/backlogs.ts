@@ -14,7 +14,7 @@ const refreshMs = 1_000;
 interface Visit {
   /** The number of that take. */
   turn: number;
-  /** That of its newest job. The next one is usually not older. */
+  /** The age of its newest job. The next one is usually not older. */
   age: Age;
   /** Whether it has got fewer jobs than it wanted. */
   isEmptied: boolean;

@@ -199,7 +199,7 @@ function sessionBusy(
   return { kind: 'rejected', reason: 'SESSION_BUSY', message };
 }
 
-/** Returns why calls can hold no more memory for a use, or undefined. See `CallMemory`. */
+/** Returns a rejection if the space or the node has no memory left for this use. See `CallMemory`. */
 export function rejectionOfMemory(
   { charges }: LeaderContext,
   space: SpaceId,

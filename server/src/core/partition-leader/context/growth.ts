@@ -27,7 +27,7 @@ export interface Growth {
   readonly isCopy?: boolean;
   /** Whether it is one of several parts, whose home has checked the rate of writes for all of them. */
   readonly isPart?: boolean;
-  /** Whether it is the sum of parts that have found room, so that only its size must be checked. */
+  /** True for the sum of parts that were already admitted. It is only compared with the whole quota. */
   readonly isAdmitted?: boolean;
 }
 

@@ -9,11 +9,12 @@ import type { PartChange, SettledClaim } from '../../../schema/gen/log.ts';
 /** Fixed overhead of a message, in bytes. */
 const overheadBytes = 512;
 
-/** Memory of a decoded change or key without its bytes, and of what continues a message that waits, in bytes. */
+/** Memory of a decoded change or key without its contents, in bytes. */
 const itemBytes = 512;
+/** Memory of the callbacks that resume a waiting message, in bytes. */
 const continuationBytes = 2_048;
 
-/** What a message counts as while it waits at a leader. */
+/** The memory that a message holds while it waits at a leader. */
 export function chargeOf(message: ToLeader): Charge {
   const changes = changesOf(message);
   const templates = changes.flatMap(({ action }) =>

@@ -24,9 +24,11 @@ const heldBackMs = 500;
 const wakeMoreMs = 50;
 /** A transaction that has no room to wait runs again after this time, in ms. */
 const noRoomMs = 5_000;
-/** Memory of a read with its wait, of a tuple in it, and of a key without its bytes, in bytes. A hold doubles that of a tuple. */
+/** Memory of a read and its wait, in bytes. */
 const readBytes = 2_048;
+/** Memory of each tuple in a read, in bytes. A hold doubles it. */
 const tupleBytes = 384;
+/** Memory of each absent key in a read, without the key itself, in bytes. */
 const keyBytes = 640;
 /** `allOf` looks at this many tuples whose lease is over. With more, it assumes a conflict. */
 const expiredRowsMax = 4_096;
@@ -158,7 +160,7 @@ export class OpenReads implements RowObserver {
     this.#listen(read, set.templates, this.#byTemplate);
     state.tuples.observers.add(this);
     if (holdMs > 0) holds.add(read, holdMs);
-    charges.set(read, chargeOf(read, 'requests'));
+    charges.set(read, chargeOfRead(read, 'requests'));
     if (set.hasStates) this.#stateReads += 1;
     return read;
   }
@@ -222,7 +224,7 @@ export class OpenReads implements RowObserver {
       const { lacks, templates, isHeldBack } = read.set;
       read.onChanged = changed;
       this.#context.holds.end(read);
-      charges.set(read, chargeOf(read, 'waits'));
+      charges.set(read, chargeOfRead(read, 'waits'));
       if (isHeldBack) this.#ends.set(read.counter, this.#context.nowMs + heldBackMs);
       else this.#ends.delete(read.counter);
       if (lacks === undefined) continue;
@@ -399,7 +401,7 @@ export class OpenReads implements RowObserver {
   }
 }
 
-function chargeOf({ space, set, state }: OpenRead, use: CallUse): Charge {
+function chargeOfRead({ space, set, state }: OpenRead, use: CallUse): Charge {
   const { tuples, absent, templates } = set;
   let bytes = readBytes + tuples.length * tupleBytes * (state === 'offered' ? 2 : 1);
   for (const key of absent) bytes += keyBytes + key.length;

@@ -48,7 +48,7 @@ export class RepeatedReceipts {
     return true;
   }
 
-  /** Call it for a message that is logged. Call the result when its entry is applied. */
+  /** Records the receipts of a message that is being logged. Call the returned function when its entry is applied. */
   add({ session, receipts }: Acknowledge): () => void {
     const waiting: InFlight['waiting'] = [];
     for (const { sequence, tuple } of receipts)

@@ -4,7 +4,7 @@ import type { PartChange } from '../../../schema/gen/log.ts';
 import { counterAt } from '../../partition/tuples/write.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 
-/** The most counters that are left for writes which reach a partition before its part does: those of 32 ms. */
+/** Maximum number of counters to skip (32 ms of them), for other writes that reach a partition before this commit. */
 const skippedMax = 256;
 
 /** Gives the new tuples consecutive counters, in the order of the request. */

@@ -261,7 +261,7 @@ export class Participant {
     });
   }
 
-  /** M5: a home merges only when all its commits are delivered, so an intent that it leaves behind has not committed. */
+  /** M5: a home merges only after it has delivered all its commits, so a remaining intent has not committed. */
   #abortOrphan(intent: Intent, attempt: AttemptId): void {
     if (this.#aborting.has(intent)) return;
     this.#aborting.add(intent);

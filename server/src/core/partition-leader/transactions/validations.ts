@@ -45,8 +45,8 @@ export class Validations {
   }
 
   /**
-   * An intent that would change a read may already have committed, so the call waits for it. T10: it wounds only one,
-   * because two writers could prepare in turns forever. The next run has holds, which keep them away.
+   * An intent that would change a read may already have committed, so the call waits for it. T10: the call wounds at
+   * most one intent, or two writers could take turns forever. Its next run has holds, which block them.
    */
   #validate(from: RouterId, message: Validate, hasWounded = false): void {
     const { state, openReads, conflicts, blocked, ports } = this.#context;

@@ -62,7 +62,7 @@ export class WaitingCall implements Waiting {
     this.serial = context.nextSerial();
   }
 
-  /** What it counts as while the leader keeps it. */
+  /** The memory that it holds while the leader keeps it. */
   get charge(): Charge {
     const { space, template } = this.query;
     // Once its wait is over, a call stays only for a search, a lock or its entry.

@@ -18,7 +18,7 @@ const jobBytes = 200;
 const attemptBytes = 60;
 /** The same for a wait without its template, and for a tuple that a wait has taken. */
 const waitBytes = 150;
-/** What the objects of a step, or of the reason of a failure, need besides their texts. */
+/** Memory of a step or of the reason of a failure, without its texts, in bytes. */
 const detailBytes = 384;
 const noRows: readonly Row[] = [];
 

@@ -49,7 +49,7 @@ const users: readonly (readonly [rights: Right[], space: string, maySee: string[
   [['read'], 'vault', ['definition', 'stop', 'step', 'result', 'trace', ...inTuples]],
 ];
 
-/** The requests of each RPC. Those that only read come first, so that the owner sees all marks before it changes them. */
+/** The requests of each RPC. Reads come first, so that the owner sees all marks before it changes them. */
 // biome-ignore lint/complexity/noExcessiveLinesPerFunction: one entry for each RPC.
 function probesOf(space: string, guesses: Guesses): Omit<Probes, 'exchange'> {
   const { claims, sessions, operations, checks, cursors, pageTokens } = guesses;
