@@ -12,7 +12,7 @@ import { definitionsWith } from '@tuplet/tools/definitions';
 import { readSome } from '@tuplet/tools/jobs/find';
 import { tupleStates } from '@tuplet/tools/output';
 import { BackupError } from './backup-error.ts';
-import { parseLine } from './export-line.ts';
+import { type ExportLine, parseLine } from './export-line.ts';
 
 /** See ImportOptions. */
 interface Target {
@@ -29,7 +29,7 @@ export async function checkFieldNames(
 ): Promise<void> {
   /** The definitions of each space, including those of earlier lines. */
   const known = new Map<string, readonly TagDefinition[]>();
-  for (const line of definitionLines.map(parseLine)) {
+  for (const line of parsed(definitionLines)) {
     if (line.kind !== 'definition' || line.definition.fields === undefined) continue;
     const { tags, fields } = line.definition;
     const space = into ?? line.space;
@@ -52,7 +52,7 @@ export async function checkNotImported(
   tupleLines: readonly string[],
   { file, space: into, progress }: Target,
 ): Promise<void> {
-  for (const line of tupleLines.map(parseLine)) {
+  for (const line of parsed(tupleLines)) {
     if (line.kind !== 'tuple' || line.copy.original.id === undefined) continue;
     const { tuple, original } = line.copy;
     const space = client.space(into ?? line.space);
@@ -69,6 +69,17 @@ export async function checkNotImported(
         `space ${space.name} already has tuples of ${file}, which would be doubled; nothing was imported; continue a stopped import with --after and its last line, or import all lines again with --after 0`,
       );
   }
+}
+
+/** Skips invalid lines, which the import reports with their numbers. */
+function parsed(lines: readonly string[]): readonly ExportLine[] {
+  return lines.flatMap((line) => {
+    try {
+      return parseLine(line);
+    } catch {
+      return [];
+    }
+  });
 }
 
 function definitionsIn(space: Space): Promise<readonly TagDefinition[]> {

@@ -159,6 +159,13 @@ test('a line that cannot be parsed is reported as failed', async (t) => {
   t.like(done.failure, { lines: 1, uncertain: 0, firstLine: 2 });
 });
 
+test('an invalid line that the checks of the target read is reported with its number', async (t) => {
+  const client = clientOf(async () => undefined);
+  const invalid = '{"space": "a", "tuple": ["b"], "writtenAt": "never"}\n';
+  const done = await importFile(client, optionsOf(fileOf(t, `${numbered(1)}${invalid}`)));
+  t.like(done, { tuples: 1, failure: { lines: 1, firstLine: 2 } });
+});
+
 test('an import divides a batch that is too much work for one call [10.15]', async (t) => {
   const { client, space } = await startHouse(t, { partitions: 1 });
   await space.define('doc', { key: 1, unique: true });
