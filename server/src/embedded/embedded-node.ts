@@ -21,17 +21,17 @@ interface RunningThread {
 
 export class EmbeddedNode {
   readonly #input: ThreadInput;
-  readonly #onWarning: (reason: string) => void;
+  readonly #onStopped: (reason: string) => void;
   #isClosed = false;
   #client: Client | undefined;
   #lock: ProgramLock | undefined;
   #thread: RunningThread | undefined;
   #failure: { readonly reason: string; readonly atMs: number } | undefined;
 
-  /** `onWarning` gets the reason if the node stops by itself, or cannot start again, and the warnings of a start. */
-  constructor(input: ThreadInput, onWarning: (reason: string) => void) {
+  /** `onStopped` gets the reason if the node stops by itself, or cannot start again. */
+  constructor(input: ThreadInput, onStopped: (reason: string) => void) {
     this.#input = input;
-    this.#onWarning = onWarning;
+    this.#onStopped = onStopped;
   }
 
   /** Resolves when this process or another one serves the folder. Rejects with CONNECTION_LOST. */
@@ -92,7 +92,7 @@ export class EmbeddedNode {
   }
 
   #failed(reason: string): void {
-    if (reason !== this.#failure?.reason && !this.#isClosed) this.#onWarning(reason);
+    if (reason !== this.#failure?.reason && !this.#isClosed) this.#onStopped(reason);
     this.#failure = { reason, atMs: performance.now() };
   }
 
@@ -127,7 +127,7 @@ export class EmbeddedNode {
     const started = new Promise<ThreadReport>((resolve) => {
       let hasStarted = false;
       const onReport = (report: ThreadReport): void => {
-        if (report.kind === 'warning') this.#onWarning(report.reason);
+        if (report.kind === 'warning') process.emitWarning(report.reason, 'TupletWarning');
         else {
           if (hasStarted && report.kind === 'failed') this.#failed(report.reason);
           hasStarted = true;

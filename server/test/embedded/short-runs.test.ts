@@ -1,12 +1,13 @@
 /** The node of a folder that is open only for moments, with hours or days in between. */
 import { execFileSync, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { encodeTemplate } from '@tuplet/proto';
 import test from 'ava';
-import { connect, metaOf, type Space } from '../../src/index.ts';
+import { connect, metaOf, open, type Space } from '../../src/index.ts';
 import { type RunningNode, startNode } from '../../src/lifecycle/node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { BareClient, methods } from '../gateway/client.ts';
-import { temporaryFolder } from './program.ts';
+import { patiently, temporaryFolder } from './program.ts';
 
 const segmentBytes = 1_048_576;
 const minuteMs = 60_000;
@@ -39,6 +40,18 @@ test.serial('deleted data leaves a folder that is open only for moments [4.32]',
   await run(folder, 2 * hourMs, async (space) => t.is(await space.count(), 1));
   t.false(hasSecret());
 });
+
+test.serial(
+  'after a week, leases have ended, and `open` warns also a program with `onStatus`',
+  async (t) => {
+    const folder = temporaryFolder(t);
+    await run(folder, -7 * 24 * hourMs, (space) => space.write(['token'], { leaseMs: hourMs }));
+    const warned = once(process, 'warning');
+    await using space = await open(folder, patiently);
+    t.is(await space.count(), 0);
+    t.regex((await warned)[0].message, /ignoreLongOutage/);
+  },
+);
 
 test.serial('a clock that was ahead once does not stop the time of a folder [4.33]', async (t) => {
   const folder = temporaryFolder(t);

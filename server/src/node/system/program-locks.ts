@@ -61,8 +61,14 @@ export function forgetProgram(folder: string, id: number): void {
   fs.rmSync(lockPath(folder, id), { force: true });
 }
 
+/** A file that cannot be opened proves nothing, and must not hide the others. */
 function isFree(path: string): boolean {
-  const descriptor = fs.openSync(path, 'r+');
+  let descriptor: number;
+  try {
+    descriptor = fs.openSync(path, 'r+');
+  } catch {
+    return false;
+  }
   try {
     return flockNow(descriptor) === 0;
   } finally {
