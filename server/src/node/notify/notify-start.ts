@@ -145,8 +145,8 @@ export function openNotify(
 }
 
 function rejectionOf(request: NotifyRequest, places: StartPositions): Failure | undefined {
-  if (request.sync || [...places.values()].some(isListing)) return request.unreadable;
-  if (request.present.follows) return undefined;
+  if ([...places.values()].some(isListing)) return request.unreadable;
+  if (request.present.follows) return request.sync ? request.unreadable : undefined;
   const message = 'present tuples only come if the stream begins with all';
   return invalid('REQUEST_INVALID', 'kinds', message);
 }

@@ -152,6 +152,11 @@ test('a stream with sync is not synced while its replica lags behind the leader 
   t.like(messages(stream), [{ events: [{ partition: 1 }], synced: 'go on' }, undefined]);
 });
 
+test('sync does not make a stream valid that asks only for present tuples [8.16]', (t) => {
+  const present = { ...everything, follows: false };
+  t.like(new Bench(1).begin({ sync: true, present }), { reason: 'REQUEST_INVALID' });
+});
+
 test('a stream with sync is synced although it never reaches the end of a busy partition [8.16]', (t) => {
   const bench = new Bench(1);
   const stream = bench.begin({ sync: true });
