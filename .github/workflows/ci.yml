@@ -30,7 +30,8 @@ jobs:
       matrix:
         part: ${{ fromJSON(needs.list.outputs.parts) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    # Longer than each stage of .ci/run, which prints its log after a timeout.
+    timeout-minutes: 70
     # .ci/run installs Debian packages as root, and its tests create network namespaces.
     container:
       image: node:20-bookworm

@@ -297,7 +297,7 @@ function explained(error: unknown): unknown {
 
 function warn(error: unknown): void {
   const detail = (error as Error).stack;
-  process.emitWarning(`a transfer is behind: ${(error as Error).message}`, {
+  process.emitWarning(`a transfer has a problem: ${(error as Error).message}`, {
     type: 'TupletWarning',
     ...(detail === undefined ? {} : { detail }),
   });

@@ -58,7 +58,7 @@ const descriptions = {
 } as const;
 
 /** One use of one space. */
-interface Account {
+interface SpaceUsage {
   bytes: number;
   /** How many charges have each template. */
   readonly templates: Map<Template, number>;
@@ -68,7 +68,7 @@ export class CallMemory {
   /** The sum over all spaces, in bytes. */
   readonly bytes: Record<CallUse, number> = { waits: 0, requests: 0 };
   readonly #options: CallMemoryOptions;
-  readonly #accounts: Record<CallUse, Map<SpaceId, Account>> = {
+  readonly #usages: Record<CallUse, Map<SpaceId, SpaceUsage>> = {
     waits: new Map(),
     requests: new Map(),
   };
@@ -91,7 +91,7 @@ export class CallMemory {
     const nodeBytesMax = factor * nodeShares[use] * usableBytes() * (isFull() ? fullShare : 1);
     if (this.bytes[use] >= nodeBytesMax)
       return noRoom(use, 'all spaces', nodeBytesMax, '--memory-bytes');
-    const own = this.#accounts[use].get(space)?.bytes ?? 0;
+    const own = this.#usages[use].get(space)?.bytes ?? 0;
     const shareBytes = spaceShare * nodeBytesMax;
     if (own >= shareBytes) return noRoom(use, 'the space', shareBytes, '--memory-bytes');
     const quotaBytes = factor * budgetsPerUse * budgetBytes(space);
@@ -100,22 +100,22 @@ export class CallMemory {
 
   /** Only `Charges` calls this. */
   count({ space, use, bytes, templates }: Charge, by: 1 | -1): void {
-    const accounts = this.#accounts[use];
-    let account = accounts.get(space);
-    if (account === undefined) {
-      account = { bytes: 0, templates: new Map() };
-      accounts.set(space, account);
+    const usages = this.#usages[use];
+    let usage = usages.get(space);
+    if (usage === undefined) {
+      usage = { bytes: 0, templates: new Map() };
+      usages.set(space, usage);
     }
     let total = bytes;
     for (const template of templates ?? []) {
-      const before = account.templates.get(template) ?? 0;
-      if (before + by === 0) account.templates.delete(template);
-      else account.templates.set(template, before + by);
+      const before = usage.templates.get(template) ?? 0;
+      if (before + by === 0) usage.templates.delete(template);
+      else usage.templates.set(template, before + by);
       if (before === 0 || before + by === 0) total += template.memoryBytes;
     }
-    account.bytes += by * total;
+    usage.bytes += by * total;
     this.bytes[use] += by * total;
-    if (account.bytes === 0) accounts.delete(space);
+    if (usage.bytes === 0) usages.delete(space);
   }
 }
 

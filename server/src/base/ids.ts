@@ -30,6 +30,8 @@ export type TimestampMs = Brand<number, 'TimestampMs'>;
 export type Slot = Brand<number, 'Slot'>;
 /** A space, from 1. Never reused. */
 export type SpaceId = Brand<number, 'SpaceId'>;
+/** Stands for a space that is not known, or for none. */
+export const noSpace = 0 as SpaceId;
 /** A tuple. See `idIn`. A newer tuple of a partition has a higher id. */
 export type TupleId = Brand<number, 'TupleId'>;
 /** A session. See `idIn`. */

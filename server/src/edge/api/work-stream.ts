@@ -5,7 +5,7 @@
 import { Fifo, manyMax } from '@tuplet/proto';
 import { WorkRequest } from '@tuplet/proto/contract';
 import type { Cancel } from '../../base/environment.ts';
-import type { SessionId, SpaceId } from '../../base/ids.ts';
+import { noSpace, type SessionId } from '../../base/ids.ts';
 import type { TimeSlices } from '../../base/time-slices.ts';
 import { contentBytes } from '../../core/partition/jobs/described.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
@@ -238,7 +238,7 @@ export class WorkStream {
   #charge({ space: ref, template }: WorkerOptions): Failure | undefined {
     const { spaces, charges } = this.#ports.router;
     const space = spaces.resolve(ref);
-    const id = isFailure(space) ? (0 as SpaceId) : space.id;
+    const id = isFailure(space) ? noSpace : space.id;
     const noRoom = charges.rejection(id, 'waits', true);
     if (noRoom !== undefined || this.#isGone) return noRoom;
     const target = isFailure(space) ? space : space.target(template, 'template', true);

@@ -5,6 +5,7 @@ import { DeadlineHeap } from '../../base/deadline-heap.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import {
   type CallId,
+  noSpace,
   type PartitionId,
   partitionOf,
   type RouterId,
@@ -59,7 +60,7 @@ const accountPartitionBytes = 512;
 const waitingCallBytes = 3_072;
 const waitingPartBytes = 256;
 /** How many takes without room to wait can search at a time. Thousands of retries would fill every queue. */
-const probesMax = 16;
+const searchingTakesMax = 16;
 /** Small requests that cause much work: they make more calls, or keep the ids of all their matches. */
 const heavyKinds: ReadonlySet<Request['kind']> = new Set([
   'change-jobs',
@@ -162,7 +163,7 @@ export class Router {
   readonly #onEnded: ((kind: Request['kind'], tookMs: number) => void) | undefined;
   #nextCall: CallId = 1;
   /** The takes that had no room to wait, and search once instead. Some may have ended. */
-  #probes: CallId[] = [];
+  #searchingTakes: CallId[] = [];
   /** Version of the map when the router last looked for dropped spaces. */
   #mapEpoch: number;
   /** Total size of the messages sent to leaders, in bytes. */
@@ -256,15 +257,11 @@ export class Router {
   call(request: Request, listener: AnswerListener, tag = 0, owner?: SessionOwner): CallId {
     this.#overloaded = undefined;
     const noRoom = isWaiting(request) ? this.#noRoomToWait(request) : undefined;
-    if (noRoom !== undefined && request.kind === 'take' && this.#canProbe) {
-      const probe = this.call(
-        { ...request, waitMs: 0 },
-        failingIfNothing(listener, noRoom),
-        tag,
-        owner,
-      );
-      this.#probes.push(probe);
-      return probe;
+    if (noRoom !== undefined && request.kind === 'take' && this.#hasRoomForSearch()) {
+      const once = { ...request, waitMs: 0 };
+      const call = this.call(once, failingIfNothing(listener, noRoom), tag, owner);
+      this.#searchingTakes.push(call);
+      return call;
     }
     const rejection = this.#rejection(request, owner) ?? noRoom;
     if (rejection !== undefined) {
@@ -285,9 +282,9 @@ export class Router {
     return this.charges.rejection(this.#spaceOf(request), 'waits', isWork);
   }
 
-  get #canProbe(): boolean {
-    this.#probes = this.#probes.filter(this.#isOpen);
-    return this.#probes.length < probesMax;
+  #hasRoomForSearch(): boolean {
+    this.#searchingTakes = this.#searchingTakes.filter(this.#isOpen);
+    return this.#searchingTakes.length < searchingTakesMax;
   }
 
   /** Names the client in a claim, unless the space is known to have no history (semantics 13.4). */
@@ -344,10 +341,10 @@ export class Router {
     };
   }
 
-  /** 0 if this node does not know the space yet. */
+  /** `noSpace` if this node does not know the space yet. */
   #spaceOf(request: Request): SpaceId {
     const space = 'space' in request ? this.#maker.spaces.resolve(request.space) : undefined;
-    return space === undefined || isFailure(space) ? (0 as SpaceId) : space.id;
+    return space === undefined || isFailure(space) ? noSpace : space.id;
   }
 
   /** The template of a request, and the partitions that get it. All, if that is not known yet. */

@@ -3,7 +3,7 @@
  * of each, but shows which ones have a backlog. If age decides the order, the next takes ask one of these at a time.
  */
 import type { PartitionId } from '../../base/ids.ts';
-import { type Age, compareAges } from '../../core/partition/tuples/write.ts';
+import { compareAges, type TupleAge } from '../../core/partition/tuples/write.ts';
 
 /** With n partitions, each is asked at least once in `roundsMax` × n takes. */
 const roundsMax = 4;
@@ -15,7 +15,7 @@ interface Visit {
   /** The number of that take. */
   turn: number;
   /** The age of its newest job. The next one is usually not older. */
-  age: Age;
+  age: TupleAge;
   /** Whether it has got fewer jobs than it wanted. */
   isEmptied: boolean;
 }
@@ -58,7 +58,7 @@ export class Backlogs {
     this.#refreshedMs = nowMs;
   }
 
-  served(partition: PartitionId, age: Age, isEmptied: boolean): void {
+  served(partition: PartitionId, age: TupleAge, isEmptied: boolean): void {
     this.#visits.set(partition, { turn: this.#turn, age, isEmptied });
     this.#asked.delete(partition);
   }

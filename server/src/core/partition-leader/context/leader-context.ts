@@ -19,7 +19,7 @@ import { Holds } from './holds.ts';
 import { LoadSample } from './load-sample.ts';
 import { Locks } from './locks.ts';
 import { chargeOf } from './message-bytes.ts';
-import { type OpenRead, OpenReads } from './open-reads.ts';
+import { OpenReads } from './open-reads.ts';
 import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
 import { Budgets } from './space-budgets.ts';
 
@@ -46,8 +46,6 @@ export class LeaderContext {
   readonly busy: BusyTuples = new BusyTuples(this);
   readonly blocked: BlockedCalls = new BlockedCalls(this);
   readonly openReads: OpenReads = new OpenReads(this);
-  /** The user of each open read, if it cannot change tuples. */
-  readonly readOnlyUsers: WeakMap<OpenRead, string> = new WeakMap();
   readonly holds: Holds = new Holds(this);
   readonly conflicts: Conflicts = new Conflicts(this);
   readonly indexes: Indexes;

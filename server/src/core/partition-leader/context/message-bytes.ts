@@ -2,7 +2,7 @@
 
 import type { Template } from '@tuplet/proto';
 import type { Charge } from '../../../base/call-memory.ts';
-import type { SpaceId } from '../../../base/ids.ts';
+import { noSpace, type SpaceId } from '../../../base/ids.ts';
 import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { PartChange, SettledClaim } from '../../../schema/gen/log.ts';
 
@@ -35,7 +35,7 @@ function subjectOf(message: ToLeader): {
   if (message.kind === 'sweep') return message.selection;
   if (message.kind === 'mutate') return message.change;
   // Receipts and the ends of takes do not name their space.
-  return 'space' in message ? message : { space: 0 as SpaceId };
+  return 'space' in message ? message : { space: noSpace };
 }
 
 function changesOf(message: ToLeader): readonly PartChange[] {

@@ -75,6 +75,8 @@ export class OpenRead {
   listeners: Listener[] = [];
   /** See `ReadSet.hasStates`. */
   hasNewStates = false;
+  /** Its user, if that cannot change tuples. */
+  readOnlyUser: string | undefined;
 
   constructor(space: SpaceId, age: number, counter: number, set: ReadSet) {
     this.space = space;

@@ -637,7 +637,7 @@ export class TransactionReads {
     const holds = (conflicts > 0 || takes) && guards.length <= heldGuardsMax;
     if (!this.#end(call)) return;
     const read = openReads.open(space, age, set, holds ? holdMsOf(call.transaction) : 0);
-    if (readOnlyUser !== undefined) this.#context.readOnlyUsers.set(read, readOnlyUser);
+    read.readOnlyUser = readOnlyUser;
     // The takes that have waited for the reservation must also wait for its hold.
     if (call.reservation !== undefined) read.serial = call.reservation.serial;
     this.#context.answer(from, message.call, { ...answer, read: openReads.idOf(read) });

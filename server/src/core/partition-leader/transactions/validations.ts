@@ -35,11 +35,11 @@ export class Validations {
   #withOwnReads(message: Validate): Validate {
     const { space, readOnlyUser } = message;
     if (readOnlyUser === undefined) return message;
-    const { openReads, readOnlyUsers } = this.#context;
+    const { openReads } = this.#context;
     const reads = message.reads.map((id) => {
       const read = openReads.get(space, id);
       // No read has the counter 0.
-      return read && readOnlyUsers.get(read) !== readOnlyUser ? { ...id, counter: 0 } : id;
+      return read && read.readOnlyUser !== readOnlyUser ? { ...id, counter: 0 } : id;
     });
     return { ...message, reads };
   }

@@ -26,7 +26,7 @@ export interface TupleParts extends EventParts {
 }
 
 /** The place of a tuple in the order by age across partitions. */
-export interface Age {
+export interface TupleAge {
   readonly writtenAtMs: number;
   readonly id: number;
 }
@@ -111,12 +111,12 @@ export function firstWrittenAtMs(id: TupleId, writtenAtMs: number): number {
   return Math.min(writtenAtMs, clockStartMs + Math.floor(counterOf(id) / countersPerMs));
 }
 
-export function ageOf({ id, writtenAtMs }: Age & { readonly id: TupleId }): Age {
+export function ageOf({ id, writtenAtMs }: TupleAge & { readonly id: TupleId }): TupleAge {
   return { writtenAtMs: firstWrittenAtMs(id, writtenAtMs), id };
 }
 
 /** Negative if `one` is older. */
-export function compareAges(one: Age, other: Age): number {
+export function compareAges(one: TupleAge, other: TupleAge): number {
   return one.writtenAtMs - other.writtenAtMs || one.id - other.id;
 }
 
