@@ -77,6 +77,8 @@ const idleMs = 5_000;
 const retryMs = 1_000;
 /** Pause before checking again whether a different process still does the work, in ms. */
 const standbyMs = 1_000;
+/** The same while `close` waits for that process, in ms. */
+const flushPollMs = 50;
 /** After these events, the tuple is not in the space. */
 const removals: ReadonlySet<string> = new Set(['taken', 'expired', 'cancelled', 'completed']);
 
@@ -249,24 +251,48 @@ class Writer {
     );
   }
 
-  /** Waits until no other process does the work. Undefined if `close` is called before that. */
+  /** Waits until no other process does the work. Undefined if that process has copied all changes from before `close`. */
   async #begin(): Promise<Progress | undefined> {
     const { name } = this.#table;
-    const { closing } = this.#run;
+    const { closing, signal } = this.#run;
     // A row that another program keeps locked must not stop the copy without a message.
     await this.#connection.query("set lock_timeout = '5s'");
+    let awaited: ReadonlySet<string> | undefined;
+    let seen: string | undefined;
     while (!(await lockTable(this.#connection, name))) {
-      if (closing.aborted) return undefined;
+      const isClosing = closing.aborted;
       const { template, position } = await this.#progress();
       if (position !== undefined && template !== this.#key())
         throw new Error(`another writeBehind for ${name} has other fields; waiting until it ends`);
-      await pause(standbyMs, closing);
+      if (isClosing && position !== seen) {
+        seen = position;
+        this.#run.progressed();
+        const pending = await this.#eventsAfter(position);
+        awaited ??= pending;
+        if (pending !== undefined && ![...pending].some((each) => awaited?.has(each)))
+          return undefined;
+      }
+      await (isClosing ? pause(flushPollMs, signal) : pause(standbyMs, closing));
+      signal.throwIfAborted();
     }
     const stored = await this.#progress();
     const completeMs = stored.template === this.#key() ? stored.completeMs : undefined;
     this.#isSynced = completeMs !== undefined;
     this.#run.completeMs = completeMs ?? this.#run.completeMs;
     return stored;
+  }
+
+  /** The places of the events that follow a stored position. Undefined while the table needs a full copy. */
+  async #eventsAfter(position: string | undefined): Promise<ReadonlySet<string> | undefined> {
+    if (position === undefined) return undefined;
+    const places = new Set<string>();
+    const events = this.#space.notify(this.#mapping.template, { from: position, sync: true });
+    for await (const { kind, place } of events as Subscription<unknown[], EventKind | SyncKind>) {
+      if (kind === 'synced') return places;
+      if (kind === 'present' || kind === 'restarted') return undefined;
+      places.add(`${place.partition} ${place.revision}`);
+    }
+    throw new Error(clientClosed);
   }
 
   async #progress(): Promise<Progress> {

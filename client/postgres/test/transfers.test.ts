@@ -773,6 +773,41 @@ test('a load restarts no job that was stopped or has steps', async (t) => {
   t.is(await load(space, Coded, options), 600);
 });
 
+test('two rows swap a unique value in one commit if its constraint is deferrable', async (t) => {
+  const { space, Seat, options } = await withSeats('deferred');
+  postgres.sql('alter table deferred add unique (price) deferrable');
+  await load(space, Seat, options);
+  await space.transact(async (tx) => {
+    tx.put(Seat({ id: 1, price: 2 }));
+    tx.put(Seat({ id: 2, price: 1 }));
+  });
+  await using _ = writeBehind(space, Seat, { ...options, onFailure: () => {} });
+  await until(
+    t,
+    "select string_agg(price::text, ' ' order by id) from deferred where id < 3",
+    '2 1',
+  );
+});
+
+test('`close` waits for the other process that does the work', async (t) => {
+  const { space, Seat, options } = await withSeats('standby');
+  await load(space, Seat, options);
+  await using _ = writeBehind(space, Seat, options);
+  await until(t, "select count(complete_at) from tuplet_write_behind where name = 'standby'", '1');
+  for (const price of [11, 12, 13]) {
+    const other = await database.connect();
+    await other.query('begin; select from standby where id = 1 for update');
+    await space.put(Seat({ id: 1, price }));
+    const priceAtClose = writeBehind(space, Seat, options)
+      .close()
+      .then(() => answerTo('select price from standby where id = 1'));
+    await until(t, "select count(*) from pg_stat_activity where wait_event_type = 'Lock'", '1');
+    await other.query('select pg_sleep(0.2); commit');
+    other.release();
+    t.is(Number(await priceAtClose), price);
+  }
+});
+
 test('two rows swap a unique value, and each outage is reported', async (t) => {
   const { space, Seat, options } = await withSeats('swapped');
   postgres.sql('create unique index on swapped (price)');
