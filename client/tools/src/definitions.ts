@@ -84,10 +84,10 @@ export function holdsBack({ ordered = false, concurrency, rate }: Definition): b
 }
 
 /** The definitions that have one of these tags. */
-export function definitionsWith(
-  all: readonly TagDefinition[],
+export function definitionsWith<Each extends Pick<TagDefinition, 'tags'>>(
+  all: readonly Each[],
   tags: readonly Writable[],
-): readonly TagDefinition[] {
+): readonly Each[] {
   const names = new Set(tags.map(formatValue));
   return all.filter((each) => each.tags.some((tag) => names.has(formatValue(tag))));
 }

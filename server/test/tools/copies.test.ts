@@ -142,21 +142,29 @@ test('an import writes nothing if its values would get other names [7.15]', asyn
   // Two spaces of one file contradict each other.
   await from.space('default').define('transfer', { fields: { payee, payer } });
   await t.throwsAsync(imported(t, to, await exported(t, from), { space: 'default' }), {
-    message: /in space default; nothing was imported/,
+    message: /both define tag transfer, and would mix in space default; nothing was imported/,
   });
   t.deepEqual(await to.space('default').definitions(), []);
 });
 
-test('a second import writes nothing if it would double tuples, unless it names a line', async (t) => {
+test('a second import writes nothing if it would double or reset tuples, unless it names a line', async (t) => {
   const { from, to, source, target } = await newClusters(t);
   await source.define('user', { key: 1, unique: true });
-  await source.put(['user', 1]);
+  await source.put(['user', 1, 'old']);
   await source.schedules.set('yearly', '0 0 1 1 *', ['report']);
   const users = await exported(t, from);
   await source.write(['mail', [1, { to: 'ann' }]]);
   await target.write(['mail', [1, { to: 'ann' }]]);
   const all = await exported(t, from);
-  for (const file of [users, users, all]) await imported(t, to, file, { after: undefined });
+  await imported(t, to, users, { after: undefined });
+  await target.put(['user', 1, 'new']);
+  await t.throwsAsync(imported(t, to, users, { after: undefined }), {
+    message: /would be replaced/,
+  });
+  t.deepEqual(await target.get('user', 1), ['user', 1, 'new']);
+  await target.delete('user', 1);
+  await imported(t, to, all, { after: undefined });
+  for (const space of [source, target]) await space.delete('user', 1);
   for (const client of [from, to])
     await t.throwsAsync(imported(t, client, all, { after: undefined }), {
       message: /space jobs already has tuples of .*nothing was imported.*--after 0/,

@@ -1,11 +1,13 @@
 /** Rejects an import that would harm its target, with BackupError and before it has written anything. */
 import {
   type Client,
+  type Copy,
   metaOf,
   type Space,
   type TagDefinition,
   type Template,
   TupletError,
+  t,
 } from '@tuplet/client';
 import { scheduleTag } from '@tuplet/proto';
 import { definitionsWith } from '@tuplet/tools/definitions';
@@ -21,32 +23,46 @@ interface Target {
   readonly progress?: () => void;
 }
 
+interface Known extends Pick<TagDefinition, 'tags' | 'fields'> {
+  /** Its space in the file. Undefined if the target already has it. */
+  readonly source?: string;
+}
+
 /** Tuples are positional, so under other names their values would become those of other fields (semantics 7.15). */
-export async function checkFieldNames(
+export async function checkDefinitions(
   client: Client,
   definitionLines: readonly string[],
   { file, space: into, progress }: Target,
 ): Promise<void> {
-  /** The definitions of each space, including those of earlier lines. */
-  const known = new Map<string, readonly TagDefinition[]>();
-  for (const line of parsed(definitionLines)) {
-    if (line.kind !== 'definition' || line.definition.fields === undefined) continue;
-    const { tags, fields } = line.definition;
-    const space = into ?? line.space;
-    const all = known.get(space) ?? (await definitionsIn(client.space(space)));
+  const lines = parsed(definitionLines).filter((line) => line.kind === 'definition');
+  /** The definitions of each target space, including those of earlier lines. */
+  const known = new Map<string, readonly Known[]>();
+  for (const { space: source, definition } of lines) {
+    const { tags, fields } = definition;
+    const space = into ?? source;
+    const all: readonly Known[] = known.get(space) ?? (await definitionsIn(client.space(space)));
     progress?.();
-    for (const { fields: present = [] } of definitionsWith(all, tags))
-      if (present.some(({ name }, at) => name !== (fields[at]?.name ?? name))) {
-        const [its, other] = [fields, present].map((each) => each.map(({ name }) => name).join());
+    for (const other of definitionsWith(all, tags)) {
+      if (other.source !== undefined && other.source !== source)
         throw new BackupError(
-          `tag ${tags.join()} has the fields ${its} in ${file}, but ${other} in space ${space}; nothing was imported; import it into a new space`,
+          `the spaces ${other.source} and ${source} of ${file} both define tag ${tags.join()}, and would mix in space ${space}; nothing was imported; export one space with --only`,
+        );
+      const { fields: present = [] } = other;
+      if (
+        fields !== undefined &&
+        present.some(({ name }, at) => name !== (fields[at]?.name ?? name))
+      ) {
+        const [its, theirs] = [fields, present].map((each) => each.map(({ name }) => name).join());
+        throw new BackupError(
+          `tag ${tags.join()} has the fields ${its} in ${file}, but ${theirs} in space ${space}; nothing was imported; import it into a new space`,
         );
       }
-    known.set(space, [...all, { tags, fields, version: 0 } as TagDefinition]);
+    }
+    known.set(space, [...all, { tags, fields, source } as Known]);
   }
 }
 
-/** A second import doubles the tuples without a unique key. A copy keeps the id and the age of its original. */
+/** A second import would double the tuples without a unique key, and reset those with one. */
 export async function checkNotImported(
   client: Client,
   tupleLines: readonly string[],
@@ -54,21 +70,36 @@ export async function checkNotImported(
 ): Promise<void> {
   for (const line of parsed(tupleLines)) {
     if (line.kind !== 'tuple' || line.copy.original.id === undefined) continue;
-    const { tuple, original } = line.copy;
+    if (line.copy.tuple[0] === scheduleTag) continue;
     const space = client.space(into ?? line.space);
-    // If this read fails, the import reports what is wrong with the line or the space.
-    const found = await readSome(space, tuple as Template, ...tupleStates).catch(() => undefined);
+    // If this fails, the import reports what is wrong with the line or the space.
+    const harm = await harmOf(space, line.copy).catch(() => undefined);
     progress?.();
-    const isThere = found?.tuples.some((each) => {
-      const { id, originalId = id, writtenAt } = metaOf(each) ?? {};
-      return originalId === original.id && `${writtenAt}` === `${original.writtenAt}`;
-    });
-    if (!isThere || tuple[0] === scheduleTag) continue;
-    if (!definitionsWith(await definitionsIn(space), tuple.slice(0, 1))[0]?.unique)
+    if (harm !== undefined)
       throw new BackupError(
-        `space ${space.name} already has tuples of ${file}, which would be doubled; nothing was imported; continue a stopped import with --after and its last line, or import all lines again with --after 0`,
+        `space ${space.name} already has tuples of ${file}, which would be ${harm}; nothing was imported; continue a stopped import with --after and its last line, or import all lines again with --after 0`,
       );
   }
+}
+
+async function harmOf(space: Space, copy: Copy): Promise<'doubled' | 'replaced' | undefined> {
+  const { tuple, original } = copy;
+  const [definition] = definitionsWith(await definitionsIn(space), tuple.slice(0, 1));
+  if (definition?.unique) {
+    // A key can be a path into a field, such as `2.id`.
+    const kept = [0, ...[definition.key].flat().map((path) => Number.parseInt(String(path), 10))];
+    const fields = tuple.slice(0, Math.max(...kept) + 1);
+    const sameKey = [...fields.map((value, at) => (kept.includes(at) ? value : t.any)), t.rest];
+    const { tuples } = await readSome(space, sameKey as Template, ...tupleStates);
+    return tuples.length > 0 ? 'replaced' : undefined;
+  }
+  // A copy keeps the id and the age of its original.
+  const { tuples } = await readSome(space, tuple as Template, ...tupleStates);
+  const isThere = tuples.some((each) => {
+    const { id, originalId = id, writtenAt } = metaOf(each) ?? {};
+    return originalId === original.id && `${writtenAt}` === `${original.writtenAt}`;
+  });
+  return isThere ? 'doubled' : undefined;
 }
 
 /** Skips invalid lines, which the import reports with their numbers. */

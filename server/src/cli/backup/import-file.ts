@@ -10,7 +10,7 @@ import { definitionsWith, definitionText, isInForce } from '@tuplet/tools/defini
 import { fileMode } from '../../node/system/make-folders.ts';
 import { BackupError } from './backup-error.ts';
 import { checkExport, linesOf, openExport } from './check-export.ts';
-import { checkFieldNames, checkNotImported } from './check-target.ts';
+import { checkDefinitions, checkNotImported } from './check-target.ts';
 import { type ExportedDefinition, parseLine } from './export-line.ts';
 
 /** Maximum number of lines sent at the same time. */
@@ -89,7 +89,7 @@ export async function importFile(client: Client, options: ImportOptions): Promis
   const { file, after, progress, onWarning } = options;
   await using input = await openExport(file, progress);
   const { isMarked, definitionLines, lastLines } = await checkExport(file, input, progress);
-  await checkFieldNames(client, definitionLines, options);
+  await checkDefinitions(client, definitionLines, options);
   if (after === undefined) await checkNotImported(client, lastLines, options);
   if (!isMarked)
     onWarning?.(
