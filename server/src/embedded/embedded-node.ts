@@ -1,4 +1,6 @@
 /** Runs the node of a folder in a thread of this process, unless another process does (decision 0026). */
+
+import { existsSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { type Client, setProgram, TupletError } from '@tuplet/client';
@@ -45,6 +47,11 @@ export class EmbeddedNode {
     if (!isOwn)
       throw unavailable(
         `data folder ${folder} belongs to user ${owner}; run the program as that user`,
+      );
+    // An empty folder would lack the program's definitions, such as its unique keys.
+    if (this.#client !== undefined && !existsSync(folder))
+      throw unavailable(
+        `data folder ${folder} no longer exists; put it back, or close the space and open it again`,
       );
     if (this.#isClosed) return;
     const { worker, started, exit } = this.#startThread();

@@ -78,6 +78,7 @@ import {
 } from './node-start.ts';
 import { peerPortOpener } from './open-peer-port.ts';
 import { damageIn } from './rejoin.ts';
+import { recordStart } from './starts.ts';
 
 /**
  * How long a node waits at shutdown for its disk, in ms. A hung disk must not prevent the process
@@ -390,10 +391,12 @@ async function startMonitored(
   });
   const unwatch = await tendFolder(disk, options, { ...parts, router });
   closers.push(unwatch);
+  const isSingleFolder = disk instanceof HostDisk && options.cluster === undefined;
   const openPeerPort = openerOf(options, parts, () => gateway);
   const gateway: Gateway = await Gateway.open({
     router,
     eventSources: membership.peerTransport.eventSources(),
+    starts: isSingleFolder ? await recordStart(disk) : undefined,
     historyPage: (request) => membership.peerTransport.historyPage(request),
     admin: adminOf(parts, openPeerPort, startedMs),
     stateOf: (...group) => membership.peerTransport.stateOf(...group),

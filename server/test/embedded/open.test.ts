@@ -193,6 +193,25 @@ test.serial('a node stops if its socket is removed, and the program learns why',
   t.pass();
 });
 
+test.serial(
+  'a program waits for its folder that was moved away, and starts no empty one',
+  async (t) => {
+    const root = temporaryFolder(t);
+    const reasons: string[] = [];
+    const onStatus = ({ reason = '' }): void => void reasons.push(reason);
+    const space = await opened(t, join(root, 'data'), { onStatus });
+    await space.write(['kept']);
+    execSync('mv data away', { cwd: root });
+    const hasReacted = (): boolean =>
+      reasons.some((reason) => reason.includes('no longer exists')) ||
+      fs.existsSync(join(root, 'data'));
+    while (!hasReacted()) await pause(20);
+    t.deepEqual(fs.readdirSync(root), ['away']);
+    execSync('mv away data', { cwd: root });
+    t.is(await space.count(['kept']), 1);
+  },
+);
+
 test.serial('programs continue with the copy that has replaced their folder [4.35]', async (t) => {
   const root = temporaryFolder(t);
   const folder = join(root, 'data');

@@ -1,9 +1,10 @@
 /** The node of a folder that is open only for moments, with hours or days in between. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
+import { join } from 'node:path';
 import { encodeTemplate } from '@tuplet/proto';
 import test from 'ava';
-import { connect, metaOf, open, type Space } from '../../src/index.ts';
+import { connect, t as m, metaOf, open, type Space } from '../../src/index.ts';
 import { type RunningNode, startNode } from '../../src/lifecycle/node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { BareClient, methods } from '../gateway/client.ts';
@@ -50,6 +51,33 @@ test.serial(
     await using space = await open(folder, patiently);
     t.is(await space.count(), 0);
     t.regex((await warned)[0].message, /ignoreLongOutage/);
+  },
+);
+
+test.serial(
+  'a restored folder rejects a position of the history that it has lost [8.9]',
+  async (t) => {
+    const root = temporaryFolder(t);
+    const folder = join(root, 'data');
+    const write = async (space: Space, count: number): Promise<string> => {
+      for (let each = 0; each < count; each += 1) await space.write(['n', each]);
+      await using events = space.notify(['n', m.int]);
+      await events.ready;
+      return events.position ?? '';
+    };
+    const resume = async (space: Space, from: string): Promise<void> => {
+      await using events = space.notify(['n', m.int], { from });
+      await events.ready;
+    };
+    const kept = await run(folder, 0, (space) => write(space, 1));
+    execFileSync('cp', ['-a', 'data', 'copy'], { cwd: root });
+    const lost = await run(folder, 0, (space) => write(space, 1));
+    execFileSync('sh', ['-c', 'rm -r data && mv copy data'], { cwd: root });
+    await run(folder, 0, async (space) => {
+      await write(space, 10);
+      await resume(space, kept);
+      t.like(await t.throwsAsync(resume(space, lost)), { reason: 'CURSOR_COMPACTED' });
+    });
   },
 );
 

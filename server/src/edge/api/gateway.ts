@@ -13,6 +13,7 @@ import type { Cancel, Clock } from '../../base/environment.ts';
 import { connectionsMax, grpcMessageBytesMax, keepalive } from '../../base/limits.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import { ConnectionLimit } from '../../node/links/connection-limit.ts';
+import type { Starts } from '../../node/notify/cursor.ts';
 import type { EventSources } from '../../node/notify/event-sources.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Router } from '../../node/router/router.ts';
@@ -86,6 +87,8 @@ export interface GatewayLimits extends ExchangeLimits, ClientBounds {
 export interface GatewayOptions {
   readonly router: Router;
   readonly eventSources: EventSources;
+  /** Set on a single node with a folder. */
+  readonly starts?: Starts | undefined;
   readonly historyPage: HistoryPorts['page'];
   readonly admin: Omit<AdminPorts, 'call' | 'failed' | 'spaces' | keyof StreamPorts>;
   /** The data of groups, for backups. */
@@ -363,6 +366,7 @@ export class Gateway {
         spaces: router.spaces,
         checkTemplate,
         eventSources: options.eventSources,
+        starts: options.starts,
         unsent: limits.unsent,
         charges: router.charges,
         clock,

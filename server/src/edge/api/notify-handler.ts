@@ -7,16 +7,18 @@ import type { Charges } from '../../base/call-memory.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { LogIndex } from '../../base/ids.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
-import type { EventSources } from '../../node/notify/event-sources.ts';
 import type {
   NotifyEvent,
   NotifyKind,
   NotifyMessage,
   NotifyStream,
 } from '../../node/notify/notify.ts';
-import { type NotifyRequest, openNotify } from '../../node/notify/notify-start.ts';
+import {
+  type NotifyRequest,
+  type NotifySources,
+  openNotify,
+} from '../../node/notify/notify-start.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
-import type { SpaceDirectory } from '../../node/router/routing.ts';
 import type { TupleState } from '../../schema/gen/results.ts';
 import { callerOf } from './authenticate.ts';
 import type { CheckTemplate } from './check-template.ts';
@@ -37,10 +39,8 @@ const positionBytes = 2 * 1_024;
 const subscriptionBytes = 16 * positionBytes;
 
 /** What notify streams use of their gateway. */
-export interface NotifyPorts {
-  readonly spaces: SpaceDirectory;
+export interface NotifyPorts extends NotifySources {
   readonly checkTemplate: CheckTemplate;
-  readonly eventSources: EventSources;
   readonly unsent: UnsentBytes;
   readonly charges: Charges;
   readonly clock: Clock;
@@ -133,14 +133,13 @@ class Subscription implements SendAway {
   }
 
   #open(request: NotifyRequest): void {
-    const { spaces, eventSources } = this.#ports;
     const noRoom = this.#charge(request);
     if (noRoom !== undefined) {
       this.#fail(grpcErrorOf(noRoom));
       return;
     }
     const wake = (): void => this.#wake();
-    openNotify({ spaces, eventSources }, request, wake, (source) => {
+    openNotify(this.#ports, request, wake, (source) => {
       if (isFailure(source)) this.#guard(() => this.#fail(grpcErrorOf(source)));
       // The client may have disconnected while the node asked other nodes.
       else if (this.#gone) source.close();

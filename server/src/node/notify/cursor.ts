@@ -41,17 +41,31 @@ export interface Branch {
 /** A stream must begin again if a place needs more sides, or a side more branches. */
 export const sidesMax = 64;
 
-interface Cursor {
+/** The random ids of the starts of a single node. */
+export interface Starts {
+  readonly current: number;
+  /** Those that its folder has seen. Any other one has happened in another copy of the folder. */
+  readonly known: ReadonlySet<number>;
+}
+
+/** What all cursors of a stream share. */
+export interface CursorOrigin {
   /** See `queryFingerprint`. */
   readonly fingerprint: string;
+  /** See `Starts`. Undefined in a cluster. */
+  readonly start?: number | undefined;
+}
+
+interface Cursor extends CursorOrigin {
   /** What the client has received from each partition. */
   readonly places: ReadonlyMap<PartitionId, Place>;
 }
 
 /** Encodes a cursor: its fingerprint, then numbers. Needs about 10 bytes per partition. */
-export function encodeCursor({ fingerprint, places }: Cursor): Uint8Array {
+export function encodeCursor({ fingerprint, start = 0, places }: Cursor): Uint8Array {
   const writer = new Writer(64 + 20 * places.size);
   writer.string(fingerprint);
+  writer.uint64(start);
   writer.uint32(places.size);
   for (const [partition, { revision, position, listed, layout, sides = [] }] of places) {
     writer.uint32(partition);
@@ -78,6 +92,7 @@ export function decodeCursor(bytes: Uint8Array): Cursor | undefined {
 
 function read(reader: Reader): Cursor | undefined {
   const fingerprint = reader.string();
+  const start = reader.uint64() || undefined;
   const places = new Map<PartitionId, Place>();
   for (let left = reader.uint32(); left > 0; left -= 1) {
     const partition = reader.uint32() as PartitionId;
@@ -91,7 +106,7 @@ function read(reader: Reader): Cursor | undefined {
     if (!sides.every((side) => side !== undefined)) return undefined;
     places.set(partition, { revision, position, listed, layout, ...(length > 0 && { sides }) });
   }
-  return reader.position === reader.end ? { fingerprint, places } : undefined;
+  return reader.position === reader.end ? { fingerprint, start, places } : undefined;
 }
 
 function writeSide(writer: Writer, { path, listed }: Side): void {

@@ -14,7 +14,7 @@ import { cursorInvalid, queryFingerprint } from '../router/cursors.ts';
 import { type Failure, invalid, isFailure } from '../router/failure.ts';
 import type { SpaceRef } from '../router/request.ts';
 import type { SpaceDirectory } from '../router/routing.ts';
-import { decodeCursor, type Place } from './cursor.ts';
+import { decodeCursor, type Place, type Starts } from './cursor.ts';
 import type { EventReader, EventSources, EventsBounds } from './event-sources.ts';
 import {
   catchingUp,
@@ -57,6 +57,12 @@ type After = Place | 'oldest' | 'all' | undefined;
 
 type StartPositions = ReadonlyMap<PartitionId, After>;
 
+const cursorOfOtherCopy: Failure = {
+  reason: 'CURSOR_COMPACTED',
+  message:
+    'the data folder does not have the events before the cursor; it may have been restored from a copy',
+};
+
 interface Start {
   readonly partition: PartitionId;
   readonly place: Place;
@@ -65,12 +71,19 @@ interface Start {
   readonly eventLog: EventReader;
 }
 
+export interface NotifySources {
+  readonly spaces: SpaceDirectory;
+  readonly eventSources: EventSources;
+  /** Undefined in a cluster, and in memory. */
+  readonly starts?: Starts | undefined;
+}
+
 /**
  * Opens a stream, or fails. Calls `answer` once, possibly before this returns. Until the stream is
  * closed, `wake` is called when there may be new events.
  */
 export function openNotify(
-  sources: { readonly spaces: SpaceDirectory; readonly eventSources: EventSources },
+  sources: NotifySources,
   request: NotifyRequest,
   wake: () => void,
   opened: (outcome: NotifyStream | Failure) => void,
@@ -101,7 +114,13 @@ export function openNotify(
   // A cursor has only the children that the stream would open at their splits.
   const mayMatch = (partition: PartitionId): boolean =>
     ancestry(splits, partition).every(({ cut }) => space.mayMove(cut, template));
-  const places = placesOf(request, fingerprint, lineage, partitions.filter(mayMatch), mayMatch);
+  const places = placesOf(
+    request,
+    { fingerprint, starts: sources.starts },
+    lineage,
+    partitions.filter(mayMatch),
+    mayMatch,
+  );
   if (isFailure(places)) {
     opened(places);
     return;
@@ -129,7 +148,8 @@ export function openNotify(
     opened(cursorCompacted(unknown[0]));
     return;
   }
-  const parts = { space: space.id, fingerprint, template, kinds, present, woken, relatives };
+  const origin = { fingerprint, start: sources.starts?.current };
+  const parts = { space: space.id, origin, template, kinds, present, woken, relatives };
   // The stream finds some of these partitions only later, at their splits and merges.
   const parents = partitions.flatMap((each) => ancestry(splits, each).map(({ parent }) => parent));
   const synced = request.sync ? [...places.keys(), ...parents, ...partitions.filter(mayMatch)] : [];
@@ -186,7 +206,7 @@ function withUndone({ splits, merges }: Lineage): readonly Split[] {
 /** `partitions` can have matches now. */
 function placesOf(
   request: NotifyRequest,
-  fingerprint: string,
+  { fingerprint, starts }: { readonly fingerprint: string; readonly starts: Starts | undefined },
   lineage: Lineage,
   partitions: readonly PartitionId[],
   mayMatch: (partition: PartitionId) => boolean,
@@ -209,6 +229,8 @@ function placesOf(
   }
   const cursor = decodeCursor(given);
   if (cursor?.fingerprint !== fingerprint || cursor.places.size === 0) return cursorInvalid;
+  if (cursor.start !== undefined && starts?.known.has(cursor.start) === false)
+    return cursorOfOtherCopy;
   // Y10: the stream finds all other partitions at their splits and merges.
   const places = new Map(cursor.places);
   for (const [partition, { layout }] of places) {

@@ -23,7 +23,7 @@ import type { Listing, TupleSlice } from '../../schema/gen/coordination.ts';
 import type { Merge, Split } from '../../schema/gen/map.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { Failure } from '../router/failure.ts';
-import { encodeCursor, type Place } from './cursor.ts';
+import { type CursorOrigin, encodeCursor, type Place } from './cursor.ts';
 import { type EventReader, type EventSources, positionMax } from './event-sources.ts';
 import { afterMerge, placeAtBirth, type Relatives } from './relatives.ts';
 
@@ -118,7 +118,7 @@ export function eventsUnavailable(partition: PartitionId): Failure {
 export class NotifyStream {
   readonly #eventSources: EventSources;
   readonly #space: SpaceId;
-  readonly #fingerprint: string;
+  readonly #origin: CursorOrigin;
   readonly #template: Template | undefined;
   readonly #kinds: ReadonlySet<NotifyKind>;
   readonly #present: Wanted;
@@ -150,8 +150,7 @@ export class NotifyStream {
     eventSources: EventSources,
     options: {
       readonly space: SpaceId;
-      /** See `queryFingerprint`. */
-      readonly fingerprint: string;
+      readonly origin: CursorOrigin;
       readonly template: Template | undefined;
       readonly kinds: ReadonlySet<NotifyKind>;
       readonly present: Wanted;
@@ -168,7 +167,7 @@ export class NotifyStream {
   ) {
     this.#eventSources = eventSources;
     this.#space = options.space;
-    this.#fingerprint = options.fingerprint;
+    this.#origin = options.origin;
     this.#template = options.template;
     this.#kinds = options.kinds;
     this.#present = options.present;
@@ -469,7 +468,8 @@ export class NotifyStream {
     // to time.
     for (const { partition } of this.#readings) this.#woken.add(partition);
     const places = new Map(this.#readings.map(({ partition, place }) => [partition, place]));
-    return encodeCursor({ fingerprint: this.#fingerprint, places });
+    const { fingerprint, start } = this.#origin;
+    return encodeCursor({ fingerprint, start, places });
   }
 }
 

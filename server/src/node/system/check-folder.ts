@@ -6,7 +6,7 @@ import { diskErrorOf } from './disk.ts';
  * Files of this server, and files that file systems and administrators create in the root of an
  * empty disk.
  */
-const expected = /^(lock|socket|log|snapshots|files|node\.json.*|lost\+found|\..*)$/;
+const expected = /^(lock|socket|log|snapshots|files|(node|clock|starts)\.json.*|lost\+found|\..*)$/;
 
 /** Maximum number of file names in the message. */
 const namesMax = 3;
