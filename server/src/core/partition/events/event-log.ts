@@ -102,11 +102,12 @@ export class EventLog {
   }
 
   /**
-   * When the oldest event becomes too old, if no entry follows the one with this timestamp.
-   * Infinity if there are no events.
+   * When one entry can remove all events, because they are too old. Infinity if there are none. `timestampMs` is that of
+   * the last entry. Events can be newer after the clock was set back.
    */
   forgetMs(timestampMs: TimestampMs): number {
-    return this.#log.count === 0 ? Number.POSITIVE_INFINITY : timestampMs + this.#limits.eventAgeMs;
+    if (this.#log.count === 0) return Number.POSITIVE_INFINITY;
+    return Math.min(this.#last.timestampMs, timestampMs) + this.#limits.eventAgeMs;
   }
 
   /** Size of the encoded events, in bytes. */
