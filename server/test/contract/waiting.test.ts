@@ -69,7 +69,8 @@ test('a waiting call ends 100 ms before its gRPC deadline [3.21]', async (t) => 
 });
 
 test('waiting reads and takes cause no log entries, pinned or not [3.19]', async (t) => {
-  const { node, bare, partitions } = await startHouse(t);
+  // On a shared node, the timers of earlier tests would cause entries.
+  const { node, bare, partitions } = await startHouse(t, {});
   const session = await BareSession.open(bare, 3_600);
   const ask = (of: Uint8Array) => ({ space: jobs, template: of });
   // From here on, every partition knows the session.

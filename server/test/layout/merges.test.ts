@@ -194,11 +194,12 @@ test('a definition that needs a merge can be retried while the tag is only busy 
   await split('job');
   await space.writeMany(numbers(20).map((key) => ['job', key]));
   // This client sends no receipt until it closes its session.
-  const session = await BareSession.open(bare);
+  const session = await BareSession.open(bare, 3_600);
   const template = templateBytes(['job', m.int]);
   await bare.call(methods.take, {
     space: 'jobs',
     template,
+    min: 20,
     limit: 20,
     operation: session.operation(1),
   });
