@@ -13,8 +13,8 @@ export interface TableOptions extends TransferOptions {
 
 /** A table that is safe to read and write. */
 export interface Table extends TableName {
-  /** Changes if the table is created again, truncated or rewritten. */
-  readonly storage: string;
+  /** Ids of its files and columns. If one is gone, as after `truncate`, rows or values may be gone too. */
+  readonly storage: readonly string[];
   /** Throws if the column is missing, or cannot store a field. */
   column(name: string): TableColumn;
 }
@@ -41,7 +41,7 @@ function typesOf(kind: ValueKind, names: string): [string, ValueKind][] {
 }
 
 interface Catalog {
-  readonly storage: string;
+  readonly storage: readonly string[];
   /** Null if there are none. */
   readonly refusals: readonly string[] | null;
   readonly columns: readonly CatalogColumn[] | null;
@@ -58,10 +58,13 @@ interface CatalogColumn {
   readonly isAlwaysIdentity: boolean;
 }
 
-/** Other constraints, and foreign keys that refer to the table, can only reject a change. */
+/** Other constraints can only reject a change. `reached` adds the tables that a change can cascade to. */
 const catalogQuery = `
   with recursive tree as (
     select $1::regclass::oid as oid union select inhrelid from pg_inherits, tree where inhparent = tree.oid
+  ), reached as (
+    table tree union select conrelid from pg_constraint, reached
+      where confrelid = reached.oid and not (confdeltype in ('a', 'r') and confupdtype in ('a', 'r'))
   ), tables as (
     select pg_class.* from tree join pg_class using (oid)
   ), refusals (text) as (
@@ -78,7 +81,7 @@ const catalogQuery = `
         (select coalesce(string_agg(polname, ', '), 'none') from pg_policy where polrelid = $1::regclass))
       where row_security_active($1::regclass)
     union select format('trigger %s can change rows; if it changes no other row with a tuple, pass allow: [%L]', tgname, tgname)
-      from pg_trigger where tgrelid in (table tree) and not tgisinternal and tgenabled <> 'D' and tgname <> all($2)
+      from pg_trigger where tgrelid in (table reached) and not tgisinternal and tgenabled <> 'D' and tgname <> all($2)
     union select format('foreign key %s can delete or change rows; if it never does so to a row with a tuple, pass allow: [%L]', conname, conname)
       from pg_constraint where conrelid in (table tree) and contype = 'f' and conparentid = 0
         and not (confdeltype in ('a', 'r') and confupdtype in ('a', 'r')) and conname <> all($2)
@@ -98,7 +101,9 @@ const catalogQuery = `
       from types join pg_type using (oid) join pg_attribute using (attnum)
       where attrelid = $1::regclass and typtype <> 'd' and typcategory <> 'A'
   )
-  select json_build_object('storage', concat($1::regclass::oid, '/', pg_relation_filenode($1::regclass)),
+  select json_build_object('storage', array(select concat(oid, '/', relfilenode) from tables
+      union all select concat_ws('/', attnum, atttypid, atttypmod)
+        from pg_attribute where attrelid = $1::regclass and attnum > 0 and not attisdropped),
     'refusals', (select json_agg(text order by text) from refusals),
     'columns', (select json_agg(columns) from columns))::text as catalog`;
 

@@ -124,6 +124,8 @@ interface Mapping extends TableUse {
   readonly template: Template;
   /** Undefined if the program makes the rows. */
   readonly type?: NamedType;
+  /** Throws if the tag no longer has this key. */
+  checkKey?(): Promise<void>;
   key(tuple: unknown[]): Row;
   row(tuple: unknown[]): Row | undefined;
 }
@@ -155,6 +157,11 @@ async function mappingOf(
     spelled: key.filter(({ kind }) => kind === 'string').map(({ column }) => column),
     allow,
     type,
+    checkKey: async () => {
+      const present = (await keyColumnsOf(space, type, columns)).map(({ column }) => column);
+      if (`${present}` !== `${keyColumns}`)
+        throw new Error(`the key of tag ${type.tag} has changed; starting again`);
+    },
     // With names, a field that a tuple lacks would read as null, and erase its column.
     template: [type.tag, t.pad] as Template,
     columns: names,
@@ -175,7 +182,7 @@ class Writer {
   readonly #run: Run;
   readonly #space: Space;
   readonly #connection: Connection;
-  readonly #table: Table;
+  #table: Table;
   readonly #mapping: Mapping;
   /** The events for which `row` has thrown, by their keys. */
   readonly #unconverted = new Map<string, Event>();
@@ -200,7 +207,7 @@ class Writer {
     const loaded = await this.#checkedLoad();
     // A new version of the program can make other rows from the tuples that are behind.
     const mustConvert = stored.isBehind && this.#mapping.type === undefined;
-    const position = stored.template === this.#key() && !mustConvert ? stored.position : undefined;
+    const position = this.#canResume(stored.template) && !mustConvert ? stored.position : undefined;
     const rows = this.#rows(this.#table);
     if (position === undefined && !(await this.#ownsRows(stored, loaded))) await rows.disown();
     await this.#copy(position).catch(async (error) => {
@@ -222,6 +229,11 @@ class Writer {
   /** Whether this space was the last one to load or write the rows. */
   async #ownsRows({ template, position }: Progress, loaded: Loaded | undefined): Promise<boolean> {
     if (position === undefined) return loaded !== undefined && template === loaded.id;
+    return await this.#knows(position);
+  }
+
+  /** Whether a position comes from this space. */
+  async #knows(position: string): Promise<boolean> {
     const events = this.#space.notify(this.#mapping.template, { from: position });
     try {
       await events.ready;
@@ -259,11 +271,17 @@ class Writer {
     await this.#connection.query("set lock_timeout = '5s'");
     let awaited: ReadonlySet<string> | undefined;
     let seen: string | undefined;
+    let isSameSpace = false;
     while (!(await lockTable(this.#connection, name))) {
       const isClosing = closing.aborted;
       const { template, position } = await this.#progress();
-      if (position !== undefined && template !== this.#key())
+      if (position !== undefined && !this.#canResume(template))
         throw new Error(`another writeBehind for ${name} has other fields; waiting until it ends`);
+      if (position !== undefined && !isSameSpace && !(await this.#knows(position)))
+        throw new Error(
+          `another writeBehind copies another space to ${name}; waiting until it ends`,
+        );
+      isSameSpace = position !== undefined;
       if (isClosing && position !== seen) {
         seen = position;
         this.#run.progressed();
@@ -276,7 +294,7 @@ class Writer {
       signal.throwIfAborted();
     }
     const stored = await this.#progress();
-    const completeMs = stored.template === this.#key() ? stored.completeMs : undefined;
+    const completeMs = this.#canResume(stored.template) ? stored.completeMs : undefined;
     this.#isSynced = completeMs !== undefined;
     this.#run.completeMs = completeMs ?? this.#run.completeMs;
     return stored;
@@ -409,14 +427,14 @@ class Writer {
 
   /** Begins a transaction. The table can have been altered since the last one, but not during this one. */
   async #beginBatch(): Promise<Rows> {
+    await this.#mapping.checkKey?.();
     // Deferred constraints would otherwise reject the whole batch at the end.
     await this.#connection.query(`begin isolation level read committed; set constraints all immediate;
       lock table ${this.#table.sql} in row exclusive mode`);
     const table = await inspect(this.#connection, this.#table, this.#mapping);
-    if (table.storage !== this.#table.storage)
-      throw new Error(
-        `the table ${table.name} was truncated or rewritten; copying all tuples again`,
-      );
+    if (!hasAll(table, this.#table.storage))
+      throw new Error(`the table ${table.name} was truncated or altered; copying all tuples again`);
+    this.#table = table;
     return this.#rows(table);
   }
 
@@ -476,12 +494,23 @@ class Writer {
     return new Rows(this.#connection, table, this.#mapping.keyColumns);
   }
 
-  /** With another template, key, columns or storage, the copy must begin again. */
+  /** With another template, key or columns, or after a loss of storage, the copy must begin again. */
+  #canResume(storedKey = ''): boolean {
+    const [shape, storage = ''] = storedKey.split('\n');
+    return shape === this.#key().split('\n')[0] && hasAll(this.#table, storage.split(','));
+  }
+
+  /** Describes the copy that a stored position belongs to. */
   #key(): string {
     const { template, keyColumns, columns = [] } = this.#mapping;
     const bytes = Buffer.from(templateBytes(template)).toString('base64');
-    return `${bytes} ${keyColumns} ${columns} ${this.#table.storage}`;
+    return `${JSON.stringify([bytes, keyColumns, columns])}\n${this.#table.storage}`;
   }
+}
+
+function hasAll({ storage }: Table, ids: readonly string[]): boolean {
+  const present = new Set(storage);
+  return ids.every((id) => present.has(id));
 }
 
 /** Selects parts of `Progress` for the table in the first parameter. */

@@ -1180,6 +1180,51 @@ parallel(
   },
 );
 
+for (const [table, change] of [
+  ['emptied', 'truncate emptied'],
+  ['replaced', 'alter table replaced drop value, add value numeric'],
+] as const)
+  parallel(`a partitioned table is copied again after it was ${table}`, async (t) => {
+    const sql = `create table ${table} (id int primary key, value numeric) partition by hash (id);
+      create table ${table}_all partition of ${table} for values with (modulus 1, remainder 0)`;
+    const { space, Item, flush, rows } = await withItems(table, sql, m.int, m.number);
+    await space.put(Item({ id: 1, value: 1 }));
+    await flush();
+    await database.query(change);
+    await flush();
+    t.is(await rows(), '1:1');
+  });
+
+parallel('a trigger of a table that changes cascade to is refused', async (t) => {
+  const sql = `create table parents (id int primary key, value int);
+    create table children (parent int references parents on delete cascade);
+    create function tally() returns trigger language plpgsql as $$ begin update parents set value = 0; return old; end $$;
+    create trigger tally after delete on children for each row execute function tally()`;
+  const { flush } = await withItems('parents', sql, m.int, m.int);
+  await t.throwsAsync(flush(), { message: /trigger tally/ });
+});
+
+parallel('a write-behind ends if its tag loses the unique key', async (t) => {
+  const sql = 'create table rekeyed (id int primary key, value int)';
+  const { space, Item, options } = await withItems('rekeyed', sql, m.int, m.int);
+  const ended = t.throwsAsync(writeBehind(space, Item, options).done, { message: /tuple_id/ });
+  await space.put(Item({ id: 1, value: 1 }));
+  await until(t, 'select count(*) from rekeyed', '1');
+  await space.define('item', { fields: { id: m.int, value: m.nullable(m.int) }, version: 2 });
+  await space.write(Item({ id: 1, value: 2 }));
+  await ended;
+});
+
+parallel('a write-behind of another space is no standby', async (t) => {
+  const sql = 'create table contested (id int primary key, value int)';
+  const { space, Item, options } = await withItems('contested', sql, m.int, m.int);
+  await using _ = writeBehind(space, Item, options);
+  await space.put(Item({ id: 1, value: 1 }));
+  await until(t, 'select count(*) from contested', '1');
+  const other = await withItems('contender', 'select', m.int, m.int);
+  await t.throwsAsync(other.flush({ table: 'contested' }), { message: /copies another space/ });
+});
+
 parallel('close rejects if it cannot copy the last changes', async (t) => {
   const sql = 'create table unflushed (id int, value int)';
   const { space, Item, options } = await withItems('unflushed', sql, m.int, m.int);
