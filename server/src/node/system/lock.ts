@@ -21,6 +21,9 @@ const exclusiveNow = 2 | 4;
 /** UV_FS_O_EXLOCK of libuv: Windows rejects every other `open` of the file with EBUSY. */
 const windowsExclusive = 0x1000_0000;
 
+/** These can be links to another disk, and a copy of the folder then shares them. */
+const subfolders = ['log', 'snapshots', 'files'];
+
 export interface FolderLock {
   readonly unlock: Cancel;
   /** Whether another file or another content has taken the place of the lock file, as after a restore. */
@@ -44,6 +47,14 @@ export function lockFolder(root: string, shown: string = root): FolderLock {
     if (descriptor === undefined)
       throw new DiskError('locked', `another process${holder(path)} uses the data folder ${shown}`);
     held.push(descriptor);
+    const shared = subfolders.find(
+      (name) => fs.existsSync(join(root, name)) && !lockItself(join(root, name), held),
+    );
+    if (shared !== undefined)
+      throw new DiskError(
+        'locked',
+        `another process uses ${join(shown, shared)} through another data folder`,
+      );
     noteHolder(descriptor);
     const noted = contentOf(descriptor);
     const isReplaced = (): boolean =>

@@ -60,6 +60,13 @@ test('a folder stays locked if its lock file is removed', (t) => {
   t.throws(() => lockFolder(root), locked);
 });
 
+test('two folders cannot share a log through a symbolic link', (t) => {
+  const [one, copy, log] = [folder(t), folder(t), folder(t)];
+  for (const root of [one, copy]) fs.symlinkSync(log, join(root, 'log'));
+  t.teardown(lockFolder(one).unlock);
+  t.throws(() => lockFolder(copy), { message: /log through another data folder$/ });
+});
+
 const container = ['unshare', '--map-root-user', '--pid', '--net', '--mount', '--fork'];
 
 testWith([...container, 'true'], 'a server in another container locks the folder', async (t) => {
