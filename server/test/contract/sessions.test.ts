@@ -346,6 +346,16 @@ test('a sequence number that is used for another request is rejected [4.11]', as
   t.is((await bare.failure(methods.take, other)).reason, 'OPERATION_MISMATCH');
 });
 
+test('a sequence number that is reused in another space gets no result of the first [4.11]', async (t) => {
+  const { bare, client } = await startHouse(t, { partitions: 1 });
+  await client.admin.createSpace('others');
+  const operation = (await BareSession.open(bare)).operation(1);
+  const request = { space: jobs, items: [{ tuple: tuple('job', 1) }], operation };
+  await bare.call(methods.write, request);
+  const { reason } = await bare.failure(methods.write, { ...request, space: 'others' });
+  t.is(reason, 'OPERATION_MISMATCH');
+});
+
 test('a request id does not create a space with the settings of an earlier request [4.16]', async (t) => {
   const { bare } = await startHouse(t);
   const { createSpace } = contract.AdminService.methods;

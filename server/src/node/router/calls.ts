@@ -7,6 +7,7 @@ import { stateNumbers } from '../../core/partition/store/rows.ts';
 import type { Call, CallPorts } from './call.ts';
 import { afterFieldChecks } from './check-fields.ts';
 import { cursorInvalid, decodePageCursor, queryFingerprint } from './cursors.ts';
+import { bindToSpace } from './digest.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
 import { type Arranger, arrangeCall } from './kinds/arrange-call.ts';
 import { changeCall } from './kinds/change-plans.ts';
@@ -62,6 +63,7 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
   const identity = 'operation' in request ? request.operation : undefined;
   if (identity?.kind === 'session' && !hasHome(maker, identity.session))
     return stopped('unknown-session');
+  if (identity?.kind === 'session') bindToSpace(identity, space.id);
   // Request ids are unique per space.
   const operation = identity?.kind === 'request' ? { ...identity, space: space.id } : identity;
   const making = { maker, number, space };

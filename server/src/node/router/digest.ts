@@ -27,6 +27,7 @@ const ignored: ReadonlySet<string> = new Set([
   'values',
 ]);
 
+const spaceValues = 2 ** 12;
 const writer = new Writer();
 const hash: Hash64 = { low: 0, high: 0 };
 
@@ -36,6 +37,16 @@ export function digestOf(request: object): number {
   add('', request);
   hashInto(writer.bytes, 0, writer.position, hash);
   return (hash.high % 2 ** 20) * 2 ** 32 + hash.low;
+}
+
+/**
+ * Puts the space into the low bits of a session's digest. A retry can name it in another way, so only its id counts.
+ * Idempotent, because a call can be made again from the same request.
+ */
+export function bindToSpace(operation: { digest?: number | undefined }, space: number): void {
+  const { digest } = operation;
+  if (digest !== undefined)
+    operation.digest = digest - (digest % spaceValues) + (space % spaceValues);
 }
 
 /**
