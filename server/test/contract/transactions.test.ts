@@ -441,6 +441,23 @@ test('a partition splits at the first try while transactions wait for each other
   }
 });
 
+test('the limits for templates and reads hold for all changes of a transaction together [15.11]', async (t) => {
+  const { bare, space } = await startHouse(t);
+  const large = ['record', 'x'.repeat(60_000), m.int] as const;
+  const incrementing = space.transact((tx) => {
+    for (const _ of range(20)) tx.increment(large, 2, 1);
+  });
+  t.regex((await errorOf(t, incrementing)).message, /bytes in the templates of its increments/);
+  await space.write(['order', 1]);
+  const read = { space: 'jobs', template: template('order', any), forTake: true, transaction: {} };
+  const { check } = await bare.call(methods.read, read);
+  const take = { kind: 'take', value: Buffer.concat(range(200).map(() => check)) } as const;
+  const transaction = { changes: range(100).map(() => ({ kind: take })) };
+  await t.throwsAsync(bare.call(methods.commit, { space: 'jobs', transaction }), {
+    message: /reads of partitions in its takes/,
+  });
+});
+
 test('a check that no server has made is rejected, or counts as a conflict [15.11]', async (t) => {
   const { bare } = await startHouse(t);
   const commit = (...check: number[]): Promise<unknown> =>

@@ -5,7 +5,7 @@ import { type ReadId, readCheck, writeCheck } from '../../schema/gen/log.ts';
 import { checkSize, reject } from './rejected.ts';
 
 /** All checks of a transaction can name this many reads. A check has one for each partition that it depends on. */
-const readsMax = 16 * manyMax;
+export const readsMax: number = 16 * manyMax;
 
 export function encodeCheck(reads: readonly ReadId[] | undefined): Uint8Array | undefined {
   return reads && encodeMessage(writeCheck, { reads });

@@ -10,7 +10,7 @@ import type {
   RequestedTransaction,
   SpaceRef,
 } from '../../node/router/request.ts';
-import { decodeChecks } from './check-codec.ts';
+import { decodeChecks, readsMax } from './check-codec.ts';
 import { claimKeyOf, required, stepOf, traceOf, tupleOf } from './decode-fields.ts';
 import { checkSize, durationMs, reject } from './rejected.ts';
 
@@ -20,10 +20,14 @@ import { checkSize, durationMs, reject } from './rejected.ts';
  */
 const transactionTemplateBytesMax = 64 * 1_024;
 
+/** Maximum size of the templates of all increments in a transaction, in bytes. One turn compiles them all. */
+const incrementTemplatesBytesMax = 1_024 * 1_024;
+
+/** Calls `identify` only for a valid request, because a digest can compile its templates. */
 export function commitOf(
   message: contract.CommitRequest,
   space: SpaceRef,
-  operation: Identity | undefined,
+  identify: () => Identity | undefined,
 ): Request {
   const { awaitConflict, wait } = message;
   if (message.transaction === null) reject('REQUEST_INVALID', 'transaction', 'missing');
@@ -35,7 +39,7 @@ export function commitOf(
   return {
     kind: 'commit',
     space,
-    operation,
+    operation: identify(),
     transaction,
     waitMs,
   };
@@ -50,12 +54,24 @@ export function transactionOf({
 }: contract.Transaction): RequestedTransaction {
   checkSize('transaction.changes', changes.length, [0, resultsMax + 1], 'changes');
   const shared = traceOf(trace, 'transaction.');
+  let [templateBytes, takenReads] = [0, 0];
+  const decoded = changes.map((each, position) => {
+    const change = changeOf(each, `transaction.changes[${position}]`, shared);
+    if (change.kind === 'increment') templateBytes += change.template.length;
+    if (change.kind === 'take') takenReads += change.reads.length;
+    checkSize('transaction.changes', takenReads, [0, readsMax], 'reads of partitions in its takes');
+    return change;
+  });
+  checkSize(
+    'transaction.changes',
+    templateBytes,
+    [0, incrementTemplatesBytesMax],
+    'bytes in the templates of its increments',
+  );
   return {
     age: id || undefined,
     conflicts,
-    changes: changes.map((change, position) =>
-      changeOf(change, `transaction.changes[${position}]`, shared),
-    ),
+    changes: decoded,
     reads: decodeChecks(checks, 'transaction.checks'),
   };
 }

@@ -110,6 +110,7 @@ type SpaceCall = Extract<RouterCall, { readonly value: { readonly space: string 
 
 function requestIn(space: SpaceRef, call: SpaceCall): Request {
   const { kind, value } = call;
+  if (kind === 'commit') return commitOf(value, space, () => operationOf(value.operation, call));
   const operation = 'operation' in value ? operationOf(value.operation, call) : undefined;
   switch (kind) {
     case 'write':
@@ -120,8 +121,6 @@ function requestIn(space: SpaceRef, call: SpaceCall): Request {
       return readOf(value, space);
     case 'take':
       return takeOf(value, space, operation);
-    case 'commit':
-      return commitOf(value, space, operation);
     case 'get':
       return getOf(value, space);
     case 'count':
