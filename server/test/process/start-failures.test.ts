@@ -274,7 +274,7 @@ test('--check fails like the start, and creates nothing', async (t) => {
     const [start, check] = await Promise.all([serve(all), serve([...all, '--check'])]);
     t.not(check.code, 0, args.join(' '));
     // The check only reads the folder that the start creates.
-    const said = (ended: Ended) => ended.said.join('\n').replace('scandir', 'mkdir');
+    const said = (ended: Ended) => ended.said.join('\n').replace(/(scandir|mkdir|open) '/, "'");
     t.deepEqual([check.code, check.out, said(check)], [start.code, '', said(start)]);
   }
   const valid = [...clientTls, one.key, '--admin-token-file', token];
