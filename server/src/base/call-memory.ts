@@ -39,14 +39,14 @@ export interface NoRoom {
 
 /** The share of the usable memory that each use can have. */
 const nodeShares: Readonly<Record<CallUse, number>> = { waits: 1 / 4, requests: 1 / 8 };
-/** The share of those limits that remains while the node is full. Not 0, because workers must drain it. */
+/** The share of those limits that remains while the node is full. */
 const fullShare = 1 / 4;
 /** The share of a node's limit that one space can have. */
 const spaceShare = 3 / 4;
 /** A space with a quota can have this many budgets for each use. */
 const budgetsPerUse = 2;
-/** Work that frees room can exceed each limit by this factor. */
-const reserveFactor = 3 / 2;
+/** The size of the reserve for work that frees room, as a share of each limit. It stays the same on a full node. */
+const reserveShare = 1 / 4;
 
 const descriptions = {
   waits: { what: 'waiting calls and streams', fix: 'keep fewer of them open', retryMs: 1_000 },
@@ -57,21 +57,64 @@ const descriptions = {
   },
 } as const;
 
-/** One use of one space. */
 interface SpaceUsage {
   bytes: number;
   /** How many charges have each template. */
   readonly templates: Map<Template, number>;
 }
 
+/** Memory that spaces share. */
+class Pool {
+  bytes = 0;
+  readonly #usages = new Map<SpaceId, SpaceUsage>();
+
+  /** The limit that keeps a space from getting more. Below the limits, a call of any size fits, so large ones cannot starve. */
+  reached(space: SpaceId, nodeBytesMax: number, quotaBytes: number): Limit | undefined {
+    const own = this.#usages.get(space)?.bytes ?? 0;
+    const shareBytes = spaceShare * nodeBytesMax;
+    if (own >= quotaBytes)
+      return { whose: 'the space', bytes: quotaBytes, option: 'its --max-bytes' };
+    if (own >= shareBytes)
+      return { whose: 'the space', bytes: shareBytes, option: '--memory-bytes' };
+    if (this.bytes < nodeBytesMax) return undefined;
+    // A space can exceed its share by its last call, or because the share has shrunk. That must not keep others out.
+    let counted = 0;
+    for (const { bytes } of this.#usages.values()) counted += Math.min(bytes, shareBytes);
+    if (counted < nodeBytesMax) return undefined;
+    return { whose: 'all spaces', bytes: nodeBytesMax, option: '--memory-bytes' };
+  }
+
+  count({ space, bytes, templates }: Charge, by: 1 | -1): void {
+    let usage = this.#usages.get(space);
+    if (usage === undefined) {
+      usage = { bytes: 0, templates: new Map() };
+      this.#usages.set(space, usage);
+    }
+    let total = bytes;
+    for (const template of templates ?? []) {
+      const before = usage.templates.get(template) ?? 0;
+      if (before + by === 0) usage.templates.delete(template);
+      else usage.templates.set(template, before + by);
+      if (before === 0 || before + by === 0) total += template.memoryBytes;
+    }
+    usage.bytes += by * total;
+    this.bytes += by * total;
+    if (usage.bytes === 0) this.#usages.delete(space);
+  }
+}
+
+interface Limit {
+  readonly whose: string;
+  readonly bytes: number;
+  /** What raises it. */
+  readonly option: string;
+}
+
 export class CallMemory {
-  /** The sum over all spaces, in bytes. */
-  readonly bytes: Record<CallUse, number> = { waits: 0, requests: 0 };
   readonly #options: CallMemoryOptions;
-  readonly #usages: Record<CallUse, Map<SpaceId, SpaceUsage>> = {
-    waits: new Map(),
-    requests: new Map(),
-  };
+  readonly #pools: Record<CallUse, Pool> = { waits: new Pool(), requests: new Pool() };
+  /** Charges go here while their pool is full, so the calls that fill a pool cannot use up its reserve. */
+  readonly #reserves: Record<CallUse, Pool> = { waits: new Pool(), requests: new Pool() };
 
   /** By default, there is no limit. */
   constructor(options: Partial<CallMemoryOptions> = {}) {
@@ -84,45 +127,44 @@ export class CallMemory {
     };
   }
 
-  /** Returns a rejection if a limit is reached. Below it, a call of any size fits, so large ones cannot starve. */
+  /** The sums over all spaces, in bytes. */
+  get bytes(): Record<CallUse, number> {
+    const sum = (use: CallUse): number => this.#pools[use].bytes + this.#reserves[use].bytes;
+    return { waits: sum('waits'), requests: sum('requests') };
+  }
+
+  /** Returns a rejection if a limit is reached. */
   rejection(space: SpaceId, use: CallUse, freesRoom = false): NoRoom | undefined {
-    const { usableBytes, isFull, budgetBytes } = this.#options;
-    const factor = freesRoom ? reserveFactor : 1;
-    const nodeBytesMax = factor * nodeShares[use] * usableBytes() * (isFull() ? fullShare : 1);
-    if (this.bytes[use] >= nodeBytesMax)
-      return noRoom(use, 'all spaces', nodeBytesMax, '--memory-bytes');
-    const own = this.#usages[use].get(space)?.bytes ?? 0;
-    const shareBytes = spaceShare * nodeBytesMax;
-    if (own >= shareBytes) return noRoom(use, 'the space', shareBytes, '--memory-bytes');
-    const quotaBytes = factor * budgetsPerUse * budgetBytes(space);
-    return own >= quotaBytes ? noRoom(use, 'the space', quotaBytes, 'its --max-bytes') : undefined;
+    const limit = this.#reached(space, use);
+    if (limit === undefined || (freesRoom && this.#hasReserve(space, use))) return undefined;
+    const { what, fix, retryMs } = descriptions[use];
+    const message = `the ${what} of ${limit.whose} have reached their limit of ${Math.ceil(limit.bytes)} bytes on a node; ${fix}, or raise ${limit.option}`;
+    return { reason: 'WAITERS_EXHAUSTED', message, retryMs };
   }
 
   /** Only `Charges` calls this. */
-  count({ space, use, bytes, templates }: Charge, by: 1 | -1): void {
-    const usages = this.#usages[use];
-    let usage = usages.get(space);
-    if (usage === undefined) {
-      usage = { bytes: 0, templates: new Map() };
-      usages.set(space, usage);
-    }
-    let total = bytes;
-    for (const template of templates ?? []) {
-      const before = usage.templates.get(template) ?? 0;
-      if (before + by === 0) usage.templates.delete(template);
-      else usage.templates.set(template, before + by);
-      if (before === 0 || before + by === 0) total += template.memoryBytes;
-    }
-    usage.bytes += by * total;
-    this.bytes[use] += by * total;
-    if (usage.bytes === 0) usages.delete(space);
+  poolFor({ space, use }: Charge): Pool {
+    return (this.#reached(space, use) === undefined ? this.#pools : this.#reserves)[use];
+  }
+
+  #reached(space: SpaceId, use: CallUse): Limit | undefined {
+    const { usableBytes, isFull, budgetBytes } = this.#options;
+    const nodeBytesMax = nodeShares[use] * usableBytes() * (isFull() ? fullShare : 1);
+    return this.#pools[use].reached(space, nodeBytesMax, budgetsPerUse * budgetBytes(space));
+  }
+
+  #hasReserve(space: SpaceId, use: CallUse): boolean {
+    const { usableBytes, budgetBytes } = this.#options;
+    const nodeBytesMax = reserveShare * nodeShares[use] * usableBytes();
+    const quotaBytes = reserveShare * budgetsPerUse * budgetBytes(space);
+    return this.#reserves[use].reached(space, nodeBytesMax, quotaBytes) === undefined;
   }
 }
 
 /** The charges of one owner, such as a leader or a router, by the objects that hold the memory. */
 export class Charges {
   readonly #memory: CallMemory;
-  readonly #all = new Map<object, Charge>();
+  readonly #all = new Map<object, { readonly charge: Charge; readonly pool: Pool }>();
 
   constructor(memory: CallMemory) {
     this.#memory = memory;
@@ -135,31 +177,26 @@ export class Charges {
 
   /** Replaces an earlier charge of the same holder. */
   set(holder: object, charge: Charge): void {
-    this.#memory.count(charge, 1);
     this.release(holder);
-    this.#all.set(holder, charge);
+    const pool = this.#memory.poolFor(charge);
+    pool.count(charge, 1);
+    this.#all.set(holder, { charge, pool });
   }
 
   /** Does nothing if the holder has no charge. */
   release(holder: object): void {
-    const charge = this.#all.get(holder);
-    if (charge === undefined) return;
+    const counted = this.#all.get(holder);
+    if (counted === undefined) return;
     this.#all.delete(holder);
-    this.#memory.count(charge, -1);
+    counted.pool.count(counted.charge, -1);
   }
 
   releaseAll(): void {
-    for (const charge of this.#all.values()) this.#memory.count(charge, -1);
+    for (const { charge, pool } of this.#all.values()) pool.count(charge, -1);
     this.#all.clear();
   }
 
   holders(): Iterable<object> {
     return this.#all.keys();
   }
-}
-
-function noRoom(use: CallUse, whose: string, bytesMax: number, option: string): NoRoom {
-  const { what, fix, retryMs } = descriptions[use];
-  const message = `the ${what} of ${whose} have reached their limit of ${Math.ceil(bytesMax)} bytes on a node; ${fix}, or raise ${option}`;
-  return { reason: 'WAITERS_EXHAUSTED', message, retryMs };
 }

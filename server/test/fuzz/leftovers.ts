@@ -216,6 +216,12 @@ export const unlogged: Readonly<Record<string, Leftover>> = {
       it.bare.begin(methods.read, { space: it.space, template: template('none'), wait: hour });
     return it.leave([]);
   },
+  'large calls with their own streams': (it) => () => {
+    const states = times(300_000, () => contract.TupleState.READY);
+    const request = { space: it.space, template: template('none'), wait: hour, states };
+    for (let each = 0; each < 20 * it.share; each += 1) it.bare.begin(methods.read, request);
+    return it.leave([]);
+  },
   async 'watches of claims'(it) {
     const claims = await it.claims(1_000);
     const watch = (claim: contract.ClaimTokenInit): Request => ({

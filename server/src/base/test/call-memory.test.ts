@@ -41,6 +41,26 @@ test('a quota and a full node lower the limits [10.17]', (t) => {
   t.regex(charges.rejection(one, 'waits')?.message ?? '', /--memory-bytes/);
 });
 
+test('a space that exceeds its share, or uses its reserve, keeps no other space out [10.17]', (t) => {
+  const { charges } = start();
+  charges.set({}, { space: one, use: 'waits', bytes: 5_000 });
+  while (charges.rejection(one, 'waits', true) === undefined)
+    charges.set({}, { space: one, use: 'waits', bytes: 100 });
+  t.is(charges.rejection(other, 'waits'), undefined);
+  charges.set({}, { space: other, use: 'waits', bytes: 250 });
+  t.truthy(charges.rejection(other, 'waits'));
+  t.is(charges.rejection(other, 'waits', true), undefined);
+});
+
+test('calls from before the node was full leave the reserve to work that frees room [10.17]', (t) => {
+  const { charges, node } = start();
+  charges.set({}, { space: one, use: 'waits', bytes: 700 });
+  node.isFull = true;
+  t.truthy(charges.rejection(one, 'waits'));
+  t.is(charges.rejection(one, 'waits', true), undefined);
+  t.is(charges.rejection(other, 'waits'), undefined);
+});
+
 test('a template counts once, until its last holder is released', (t) => {
   const memory = new CallMemory();
   const template = compileTemplate(encodeTemplate([{ matchers: [], rest: true }])) as Template;

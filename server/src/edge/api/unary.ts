@@ -109,7 +109,11 @@ function begin(ports: UnaryPorts, method: UnaryMethod, call: GrpcCall, finish: F
       (answer: Answer): void => {
         if (close()) finishWith(ports, method, kind, answer, finish);
       },
-      { client: clientText(caller, peer, clientNameIn(call.metadata)), streamBytes },
+      {
+        client: clientText(caller, peer, clientNameIn(call.metadata)),
+        // gRPC keeps the request and its parts until the call ends.
+        streamBytes: streamBytes + 2 * call.request.length,
+      },
     );
     const listener = ports.clients?.counting({ caller, peer }, request, answered) ?? answered;
     const number: CallId = ports.router.call(request, listener, 0, caller?.owner);

@@ -1,7 +1,7 @@
 /** Estimates the size of a message, and the memory that it needs while it waits. */
 
 import type { Template } from '@tuplet/proto';
-import type { Charge } from '../../../base/call-memory.ts';
+import type { CallUse, Charge } from '../../../base/call-memory.ts';
 import { noSpace, type SpaceId } from '../../../base/ids.ts';
 import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { PartChange, SettledClaim } from '../../../schema/gen/log.ts';
@@ -15,7 +15,7 @@ const itemBytes = 512;
 const continuationBytes = 2_048;
 
 /** The memory that a message holds while it waits at a leader. */
-export function chargeOf(message: ToLeader): Charge {
+export function chargeOf(message: ToLeader, use: CallUse = 'requests'): Charge {
   const changes = changesOf(message);
   const templates = changes.flatMap(({ action }) =>
     action.kind === 'increment' ? action.template : [],
@@ -24,7 +24,7 @@ export function chargeOf(message: ToLeader): Charge {
   if (template !== undefined) templates.push(template);
   const items = changes.length + itemsOf(message);
   const bytes = messageBytes(message) + continuationBytes + items * itemBytes;
-  return { space, use: 'requests', bytes, templates };
+  return { space, use, bytes, templates };
 }
 
 function subjectOf(message: ToLeader): {

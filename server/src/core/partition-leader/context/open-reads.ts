@@ -149,11 +149,12 @@ export class OpenReads implements RowObserver {
   }
 
   /** With `holdMs`, newer transactions and takes must not change the read for that long. */
-  open(space: SpaceId, age: number, set: ReadSet, holdMs: number): OpenRead {
+  open(space: SpaceId, age: number, set: ReadSet, holdMs: number, readOnlyUser?: string): OpenRead {
     const { state, nowMs, holds, charges } = this.#context;
     this.#counter += 1;
     const read = new OpenRead(space, age, this.#counter, set);
     read.readAtMs = state.timestampMs;
+    read.readOnlyUser = readOnlyUser;
     this.#all.set(read.counter, read);
     this.#ends.set(read.counter, nowMs + readMsMax);
     this.#bySpace.add(space, read);
@@ -162,7 +163,7 @@ export class OpenReads implements RowObserver {
     this.#listen(read, set.templates, this.#byTemplate);
     state.tuples.observers.add(this);
     if (holdMs > 0) holds.add(read, holdMs);
-    charges.set(read, chargeOfRead(read, 'requests'));
+    charges.set(read, chargeOfRead(read, useOf(read)));
     if (set.hasStates) this.#stateReads += 1;
     return read;
   }
@@ -401,6 +402,11 @@ export class OpenReads implements RowObserver {
     for (const listener of read.listeners) listener.index.remove(listener);
     read.listeners = [];
   }
+}
+
+/** A user that can only read must not use up the memory for the transactions of writers. */
+export function useOf({ readOnlyUser }: { readonly readOnlyUser?: string | undefined }): CallUse {
+  return readOnlyUser === undefined ? 'requests' : 'waits';
 }
 
 function chargeOfRead({ space, set, state }: OpenRead, use: CallUse): Charge {

@@ -42,7 +42,7 @@ import { answerTooLarge, lockedTooLong, rejectionOfMemory } from '../context/adm
 import { olderThan } from '../context/holds.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
-import type { OpenRead, ReadSet } from '../context/open-reads.ts';
+import { type OpenRead, type ReadSet, useOf } from '../context/open-reads.ts';
 import { countAnswerRow, rowBytes } from '../search/comparison-budget.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import type { SlicedSearch } from '../search/searches.ts';
@@ -131,7 +131,7 @@ export class TransactionReads {
     this.cancel(from, message.call);
     // A take can free room. The reserve also lets a transaction that has begun reach its commit.
     const freesRoom = transaction.takes || transaction.changes.length > 0;
-    const noRoom = rejectionOfMemory(this.#context, space, 'requests', freesRoom);
+    const noRoom = rejectionOfMemory(this.#context, space, useOf(transaction), freesRoom);
     if (noRoom !== undefined) {
       this.#context.answer(from, message.call, noRoom);
       return;
@@ -141,7 +141,7 @@ export class TransactionReads {
       this.#context.holds.keepOnly(space, transaction.age, takesOf(transaction));
     if (transaction.takes && transaction.conflicts === 0) this.#plan(call);
     else this.#awaitTurn(call);
-    if (!call.isOver) this.#context.charges.set(call, chargeOf(message));
+    if (!call.isOver) this.#context.charges.set(call, chargeOf(message, useOf(transaction)));
   }
 
   /**
@@ -636,8 +636,13 @@ export class TransactionReads {
     const set = { ...found, templates: [...found.templates, ...guards] };
     const holds = (conflicts > 0 || takes) && guards.length <= heldGuardsMax;
     if (!this.#end(call)) return;
-    const read = openReads.open(space, age, set, holds ? holdMsOf(call.transaction) : 0);
-    read.readOnlyUser = readOnlyUser;
+    const read = openReads.open(
+      space,
+      age,
+      set,
+      holds ? holdMsOf(call.transaction) : 0,
+      readOnlyUser,
+    );
     // The takes that have waited for the reservation must also wait for its hold.
     if (call.reservation !== undefined) read.serial = call.reservation.serial;
     this.#context.answer(from, message.call, { ...answer, read: openReads.idOf(read) });

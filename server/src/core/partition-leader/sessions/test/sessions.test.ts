@@ -374,18 +374,18 @@ test('C5: a take that ends before its session is known here leaves no waiter', (
   t.is(other.leader?.stats().waiters, 1);
 });
 
-test('S1: parked requests beyond a limit are rejected, except the first', (t) => {
+test('S1: parked requests beyond a limit are rejected, except the first and one in the reserve', (t) => {
   const group = newGroup(2);
   group.limitCalls('requests', 3_000);
   const session = openSession(newGroup(1));
   const bulk = newTuple('job', 'x'.repeat(4_000));
-  for (const sequence of [1, 2, 3])
+  for (const sequence of [1, 2, 3, 4])
     group.receive(1, write(group, operation(session, sequence), bulk));
   t.deepEqual(
     group.take('rejected').map(({ reason }) => reason),
     ['WAITERS_EXHAUSTED', 'WAITERS_EXHAUSTED'],
   );
-  t.is(group.leader?.stats().parked, 1);
+  t.is(group.leader?.stats().parked, 2);
 });
 
 test('S1: once the session is known, parked requests continue in order as the pipeline has room', (t) => {

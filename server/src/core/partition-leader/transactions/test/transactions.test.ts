@@ -603,6 +603,13 @@ test('open reads are refused beyond the memory of their space, except those of t
   t.deepEqual(here.callMemory.bytes, { waits: 0, requests: 0 });
 });
 
+test('the reads of a user that cannot write leave the memory of requests to the others [10.17]', (t) => {
+  const [here] = newPair();
+  ask(here, { readOnlyUser: 'guest' });
+  t.is(here.callMemory.bytes.requests, 0);
+  t.true(here.callMemory.bytes.waits > 0);
+});
+
 test('a commit that has read too many keys is rejected before its checks are collected [10.15]', (t) => {
   const here = newGroup(1, { entryWorkMax: 2_000 });
   define(here, 'account', { isUnique: true });
