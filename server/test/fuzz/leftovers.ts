@@ -216,11 +216,14 @@ export const unlogged: Readonly<Record<string, Leftover>> = {
       it.bare.begin(methods.read, { space: it.space, template: template('none'), wait: hour });
     return it.leave([]);
   },
-  'large calls with their own streams': (it) => () => {
+  'large calls with their own streams': (it) => async () => {
     const states = times(300_000, () => contract.TupleState.READY);
     const request = { space: it.space, template: template('none'), wait: hour, states };
-    for (let each = 0; each < 20 * it.share; each += 1) it.bare.begin(methods.read, request);
-    return it.leave([]);
+    for (let each = 0; each < 20 * it.share; each += 1) {
+      it.bare.begin(methods.read, request);
+      // It is as large, so it arrives later.
+      await it.bare.call(methods.count, { space: it.space, states });
+    }
   },
   async 'watches of claims'(it) {
     const claims = await it.claims(1_000);
