@@ -2,6 +2,7 @@
  * All code that uses private parts of grpc-js, or patches its objects and those of Node.js. It is in
  * this package because the server and the SDK both need it. Its test fails if these parts change.
  */
+
 import type { Http2Session, ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 import type {
@@ -9,6 +10,7 @@ import type {
   experimental,
   Server,
   ServerInterceptingCallInterface as ServerCall,
+  ServerWritableStream,
 } from '@grpc/grpc-js';
 
 type Connect = ReturnType<ChannelCredentials['_createSecureConnector']>['connect'];
@@ -107,6 +109,12 @@ export function releaseLastMessage(call: ServerCall): void {
   if (decoder.readState !== noData) return;
   decoder.readCompressFlag = noBytes;
   decoder.readPartialMessage = [];
+}
+
+/** The same for the only request of a call that stays open. */
+export function releaseRequestParts(stream: ServerWritableStream<Buffer, Buffer>): void {
+  const { call } = stream as unknown as { readonly call?: ServerCall };
+  if (call !== undefined) releaseLastMessage(call);
 }
 
 /** Stops grpc-js from starting calls for the new streams of a connection. */

@@ -2,6 +2,7 @@ import type { ServerWritableStream } from '@grpc/grpc-js';
 import { limits } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { EventKind, JobOutcome } from '@tuplet/proto/contract';
+import { releaseRequestParts } from '@tuplet/proto/grpc-internals';
 import { present } from '../../base/assert.ts';
 import type { Charges } from '../../base/call-memory.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
@@ -161,7 +162,8 @@ class Subscription implements SendAway {
     const target = template && space.target(template, 'template', true);
     if (target !== undefined && isFailure(target)) return undefined;
     const { length: partitions } = target?.partitions ?? spaces.lineage.partitions;
-    // gRPC keeps the request and its parts until the stream ends.
+    releaseRequestParts(this.#stream);
+    // gRPC keeps the request until the stream ends.
     const bytes = streamBytes + 2 * this.#stream.request.length + partitions * positionBytes;
     charges.set(this, {
       space: space.id,

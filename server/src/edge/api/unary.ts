@@ -1,6 +1,7 @@
 /** Handles calls outside an Exchange, and ends their wait shortly before the gRPC deadline. */
 
 import type { ServerWritableStream } from '@grpc/grpc-js';
+import { releaseRequestParts } from '@tuplet/proto/grpc-internals';
 import type { CallId } from '../../base/ids.ts';
 import { aborted, type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Answer, Delivery, Request } from '../../node/router/request.ts';
@@ -111,13 +112,14 @@ function begin(ports: UnaryPorts, method: UnaryMethod, call: GrpcCall, finish: F
       },
       {
         client: clientText(caller, peer, clientNameIn(call.metadata)),
-        // gRPC keeps the request and its parts until the call ends.
+        // gRPC keeps the request until the call ends.
         streamBytes: streamBytes + 2 * call.request.length,
       },
     );
     const listener = ports.clients?.counting({ caller, peer }, request, answered) ?? answered;
     const number: CallId = ports.router.call(request, listener, 0, caller?.owner);
     if (isOpen) {
+      releaseRequestParts(call);
       call.on('cancelled', () => {
         if (close()) ports.router.abandon(number);
       });
