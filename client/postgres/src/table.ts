@@ -13,7 +13,7 @@ export interface TableOptions extends TransferOptions {
 
 /** A table that is safe to read and write. */
 export interface Table extends TableName {
-  /** Ids of its files and columns. If one is gone, as after `truncate`, rows or values may be gone too. */
+  /** Ids of its files, and of the columns that can hold fields. If one is gone, as after `truncate`, rows or values may be gone too. */
   readonly storage: readonly string[];
   /** Throws if the column is missing, or cannot store a field. */
   column(name: string): TableColumn;
@@ -58,6 +58,9 @@ interface CatalogColumn {
   readonly isAlwaysIdentity: boolean;
 }
 
+/** Bits of `pg_trigger.tgtype`. A cascade inserts nothing. */
+const onUpdateOrDelete = 16 | 8;
+
 /** Other constraints can only reject a change. `reached` adds the tables that a change can cascade to. */
 const catalogQuery = `
   with recursive tree as (
@@ -81,7 +84,8 @@ const catalogQuery = `
         (select coalesce(string_agg(polname, ', '), 'none') from pg_policy where polrelid = $1::regclass))
       where row_security_active($1::regclass)
     union select format('trigger %s can change rows; if it changes no other row with a tuple, pass allow: [%L]', tgname, tgname)
-      from pg_trigger where tgrelid in (table reached) and not tgisinternal and tgenabled <> 'D' and tgname <> all($2)
+      from pg_trigger where (tgrelid in (table tree) or tgrelid in (table reached) and tgtype & ${onUpdateOrDelete} <> 0)
+        and not tgisinternal and tgenabled <> 'D' and tgname <> all($2)
     union select format('foreign key %s can delete or change rows; if it never does so to a row with a tuple, pass allow: [%L]', conname, conname)
       from pg_constraint where conrelid in (table tree) and contype = 'f' and conparentid = 0
         and not (confdeltype in ('a', 'r') and confupdtype in ('a', 'r')) and conname <> all($2)
@@ -102,8 +106,8 @@ const catalogQuery = `
       where attrelid = $1::regclass and typtype <> 'd' and typcategory <> 'A'
   )
   select json_build_object('storage', array(select concat(oid, '/', relfilenode) from tables
-      union all select concat_ws('/', attnum, atttypid, atttypmod)
-        from pg_attribute where attrelid = $1::regclass and attnum > 0 and not attisdropped),
+      union all select concat_ws('/', attnum, hashtext(attname), atttypid, atttypmod) from pg_attribute
+        where attrelid = $1::regclass and attnum > 0 and not attisdropped and (attname = any($3) or $3 = '{}')),
     'refusals', (select json_agg(text order by text) from refusals),
     'columns', (select json_agg(columns) from columns))::text as catalog`;
 
@@ -123,7 +127,7 @@ export async function inspect(
   name: TableName,
   { keyColumns, spelled = [], columns = [], allow = [] }: TableUse,
 ): Promise<Table> {
-  const { rows } = await connection.query(catalogQuery, [name.sql, allow]);
+  const { rows } = await connection.query(catalogQuery, [name.sql, allow, columns]);
   const catalog: Catalog = JSON.parse(String(rows[0]?.['catalog']));
   const found = new Map(catalog.columns?.map((each) => [each.name, each]));
   const check = (column: string): TableColumn | string =>

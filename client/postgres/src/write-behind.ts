@@ -275,23 +275,24 @@ class Writer {
     while (!(await lockTable(this.#connection, name))) {
       const isClosing = closing.aborted;
       const { template, position } = await this.#progress();
-      if (position !== undefined && !this.#canResume(template))
+      if (position !== undefined && !this.#hasShape(template))
         throw new Error(`another writeBehind for ${name} has other fields; waiting until it ends`);
       if (position !== undefined && !isSameSpace && !(await this.#knows(position)))
         throw new Error(
           `another writeBehind copies another space to ${name}; waiting until it ends`,
         );
       isSameSpace = position !== undefined;
-      if (isClosing && position !== seen) {
-        seen = position;
+      if (isClosing && `${template} ${position}` !== seen) {
+        seen = `${template} ${position}`;
         this.#run.progressed();
-        const pending = await this.#eventsAfter(position);
+        const pending = await this.#eventsAfter(this.#canResume(template) ? position : undefined);
         awaited ??= pending;
         if (pending !== undefined && ![...pending].some((each) => awaited?.has(each)))
           return undefined;
       }
       await (isClosing ? pause(flushPollMs, signal) : pause(standbyMs, closing));
       signal.throwIfAborted();
+      this.#table = await inspect(this.#connection, this.#table, this.#mapping);
     }
     const stored = await this.#progress();
     const completeMs = this.#canResume(stored.template) ? stored.completeMs : undefined;
@@ -427,7 +428,10 @@ class Writer {
 
   /** Begins a transaction. The table can have been altered since the last one, but not during this one. */
   async #beginBatch(): Promise<Rows> {
-    await this.#mapping.checkKey?.();
+    await this.#mapping.checkKey?.().catch((error: unknown) => {
+      // The events that have arrived can still be stored.
+      if (TupletError.from(error).reason !== 'CLIENT_CLOSED') throw error;
+    });
     // Deferred constraints would otherwise reject the whole batch at the end.
     await this.#connection.query(`begin isolation level read committed; set constraints all immediate;
       lock table ${this.#table.sql} in row exclusive mode`);
@@ -496,8 +500,12 @@ class Writer {
 
   /** With another template, key or columns, or after a loss of storage, the copy must begin again. */
   #canResume(storedKey = ''): boolean {
-    const [shape, storage = ''] = storedKey.split('\n');
-    return shape === this.#key().split('\n')[0] && hasAll(this.#table, storage.split(','));
+    const [, storage = ''] = storedKey.split('\n');
+    return this.#hasShape(storedKey) && hasAll(this.#table, storage.split(','));
+  }
+
+  #hasShape(storedKey = ''): boolean {
+    return storedKey.split('\n')[0] === this.#key().split('\n')[0];
   }
 
   /** Describes the copy that a stored position belongs to. */

@@ -1182,6 +1182,7 @@ parallel(
 
 for (const [table, change] of [
   ['emptied', 'truncate emptied'],
+  ['renamed', 'alter table renamed rename value to old; alter table renamed add value numeric'],
   ['replaced', 'alter table replaced drop value, add value numeric'],
 ] as const)
   parallel(`a partitioned table is copied again after it was ${table}`, async (t) => {
@@ -1194,6 +1195,19 @@ for (const [table, change] of [
     await flush();
     t.is(await rows(), '1:1');
   });
+
+parallel('a change of a column without a field disturbs no write-behind', async (t) => {
+  const sql = 'create table widened (id int primary key, value int, note text)';
+  const { space, Item, options, failures, flush } = await withItems('widened', sql, m.int, m.int);
+  await using _ = writeBehind(space, Item, options);
+  for (const [id, change] of ['add more text', 'drop note'].entries()) {
+    await space.put(Item({ id, value: 1 }));
+    await until(t, 'select count(*) from widened', `${id + 1}`);
+    await database.query(`alter table widened ${change}`);
+    await flush();
+  }
+  t.deepEqual(failures, []);
+});
 
 parallel('a trigger of a table that changes cascade to is refused', async (t) => {
   const sql = `create table parents (id int primary key, value int);
