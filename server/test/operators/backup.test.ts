@@ -29,12 +29,12 @@ async function backedUp(t: ExecutionContext, url: string): Promise<string> {
   return folder;
 }
 
-/** The lines of an export, sorted. */
+/** The lines of an export without its marks, sorted. */
 async function contentsOf(t: ExecutionContext, url: string): Promise<readonly string[]> {
   const file = join(temporaryFolder(t), 'all.ndjson');
   const { code, said } = await runCommand(['export', file, '-s', url]);
   t.is(code, 0, said.join('\n'));
-  return readFileSync(file, 'utf8').trimEnd().split('\n').sort();
+  return readFileSync(file, 'utf8').trimEnd().split('\n').slice(1, -1).sort();
 }
 
 /** Work during a backup. */

@@ -106,7 +106,7 @@ const commands: {
   apply: () => [['-f', join(folder, 'spaces.yaml')]],
   backup: (id) => [[join(folder, `backup-${id}`)]],
   export: (id) => [[join(folder, `export-${id}`)]],
-  import: () => [[join(folder, 'exported')]],
+  import: () => [[join(folder, 'exported'), '--after', '0']],
   support: () => [['--duration', '0']],
 };
 

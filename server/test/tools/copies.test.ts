@@ -159,7 +159,7 @@ test('a second import writes nothing if it would double or reset tuples, unless 
   await imported(t, to, users, { after: undefined });
   await target.put(['user', 1, 'new']);
   await t.throwsAsync(imported(t, to, users, { after: undefined }), {
-    message: /would be replaced/,
+    message: /could replace/,
   });
   t.deepEqual(await target.get('user', 1), ['user', 1, 'new']);
   await target.delete('user', 1);
@@ -167,7 +167,7 @@ test('a second import writes nothing if it would double or reset tuples, unless 
   for (const space of [source, target]) await space.delete('user', 1);
   for (const client of [from, to])
     await t.throwsAsync(imported(t, client, all, { after: undefined }), {
-      message: /space jobs already has tuples of .*nothing was imported.*--after 0/,
+      message: /space jobs already has tuples of this file.*nothing of .* was imported.*--after 0/,
     });
   t.is(await target.count(['mail', m.rest]), 2);
   await imported(t, to, all, { after: 0 });

@@ -77,21 +77,17 @@ export async function checkNotImported(
     progress?.();
     if (harm !== undefined)
       throw new BackupError(
-        `space ${space.name} already has tuples of ${file}, which would be ${harm}; nothing was imported; continue a stopped import with --after and its last line, or import all lines again with --after 0`,
+        `space ${space.name} already has ${harm}; nothing of ${file} was imported; continue a stopped import with --after and its last line, or import all lines anyway with --after 0`,
       );
   }
 }
 
-async function harmOf(space: Space, copy: Copy): Promise<'doubled' | 'replaced' | undefined> {
-  const { tuple, original } = copy;
-  const [definition] = definitionsWith(await definitionsIn(space), tuple.slice(0, 1));
-  if (definition?.unique) {
-    // A key can be a path into a field, such as `2.id`.
-    const kept = [0, ...[definition.key].flat().map((path) => Number.parseInt(String(path), 10))];
-    const fields = tuple.slice(0, Math.max(...kept) + 1);
-    const sameKey = [...fields.map((value, at) => (kept.includes(at) ? value : t.any)), t.rest];
-    const { tuples } = await readSome(space, sameKey as Template, ...tupleStates);
-    return tuples.length > 0 ? 'replaced' : undefined;
+/** Finding out which unique keys the file shares with the space would need a read for each line. */
+async function harmOf(space: Space, { tuple, original }: Copy): Promise<string | undefined> {
+  const [tag] = tuple;
+  if (definitionsWith(await definitionsIn(space), tuple.slice(0, 1))[0]?.unique) {
+    const { tuples } = await readSome(space, [tag, t.rest] as Template, ...tupleStates);
+    return tuples.length > 0 ? `tuples with tag ${tag}, which the import could replace` : undefined;
   }
   // A copy keeps the id and the age of its original.
   const { tuples } = await readSome(space, tuple as Template, ...tupleStates);
@@ -99,7 +95,7 @@ async function harmOf(space: Space, copy: Copy): Promise<'doubled' | 'replaced' 
     const { id, originalId = id, writtenAt } = metaOf(each) ?? {};
     return originalId === original.id && `${writtenAt}` === `${original.writtenAt}`;
   });
-  return isThere ? 'doubled' : undefined;
+  return isThere ? 'tuples of this file, which would be doubled' : undefined;
 }
 
 /** Skips invalid lines, which the import reports with their numbers. */

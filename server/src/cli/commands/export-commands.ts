@@ -80,8 +80,8 @@ function addImport(program: Command): void {
     .addHelpText(
       'after',
       `
-Requires admin rights. An incomplete file imports nothing. Nor does one whose tuples are already there, unless you
-pass --after 0.
+Requires admin rights. An incomplete file imports nothing. Nor does one that could double or replace tuples, unless
+you pass --after 0.
 
 Missing spaces and definitions are created, and expired tuples are skipped. A tag that has a
 definition keeps it. If its key is unique, a tuple replaces the one with the same key.
@@ -139,6 +139,6 @@ function conclusion(command: string, done: Imported): string {
     kept.file === undefined
       ? `failed lines, which could not be written to a file (${kept.reason}): ${kept.numbers.join(', ')}${perhaps}`
       : `failed lines were written to ${kept.file}${perhaps}`,
-    `import them first, so that the tuples keep their order; then ${resume}`,
+    `import them first with --after 0, so that the tuples keep their order; then ${resume}`,
   ].join('\n');
 }
