@@ -7,9 +7,10 @@ import type { SpaceId } from './ids.ts';
 
 /**
  * `waits` can last forever: waiting calls and streams. `requests` end by themselves: the reads of transactions,
- * searches, and calls that wait for a lock. Each has its own limit, so waits cannot starve requests.
+ * searches, and calls that wait for a lock. Each has its own limit, so waits cannot starve requests. Nor can
+ * `readOnly`: the transactions of users that cannot change tuples.
  */
-export type CallUse = 'waits' | 'requests';
+export type CallUse = 'waits' | 'requests' | 'readOnly';
 
 /** Memory that something holds. The estimate must never be too low: `npm run fuzz -- --memory` checks that. */
 export interface Charge {
@@ -38,7 +39,11 @@ export interface NoRoom {
 }
 
 /** The share of the usable memory that each use can have. */
-const nodeShares: Readonly<Record<CallUse, number>> = { waits: 1 / 4, requests: 1 / 8 };
+const nodeShares: Readonly<Record<CallUse, number>> = {
+  waits: 1 / 4,
+  requests: 1 / 8,
+  readOnly: 1 / 32,
+};
 /** The share of those limits that remains while the node is full. */
 const fullShare = 1 / 4;
 /** The share of a node's limit that one space can have. */
@@ -52,6 +57,11 @@ const descriptions = {
   waits: { what: 'waiting calls and streams', fix: 'keep fewer of them open', retryMs: 1_000 },
   requests: {
     what: 'open transactions and requests',
+    fix: 'run fewer or smaller ones at a time',
+    retryMs: 100,
+  },
+  readOnly: {
+    what: 'transactions of read-only users',
     fix: 'run fewer or smaller ones at a time',
     retryMs: 100,
   },
@@ -103,6 +113,10 @@ class Pool {
   }
 }
 
+function newPools(): Record<CallUse, Pool> {
+  return { waits: new Pool(), requests: new Pool(), readOnly: new Pool() };
+}
+
 interface Limit {
   readonly whose: string;
   readonly bytes: number;
@@ -112,9 +126,9 @@ interface Limit {
 
 export class CallMemory {
   readonly #options: CallMemoryOptions;
-  readonly #pools: Record<CallUse, Pool> = { waits: new Pool(), requests: new Pool() };
+  readonly #pools: Record<CallUse, Pool> = newPools();
   /** Charges go here while their pool is full, so the calls that fill a pool cannot use up its reserve. */
-  readonly #reserves: Record<CallUse, Pool> = { waits: new Pool(), requests: new Pool() };
+  readonly #reserves: Record<CallUse, Pool> = newPools();
 
   /** By default, there is no limit. */
   constructor(options: Partial<CallMemoryOptions> = {}) {
@@ -128,9 +142,9 @@ export class CallMemory {
   }
 
   /** The sums over all spaces, in bytes. */
-  get bytes(): Record<CallUse, number> {
+  get bytes(): Record<'waits' | 'requests', number> {
     const sum = (use: CallUse): number => this.#pools[use].bytes + this.#reserves[use].bytes;
-    return { waits: sum('waits'), requests: sum('requests') };
+    return { waits: sum('waits'), requests: sum('requests') + sum('readOnly') };
   }
 
   /** Returns a rejection if a limit is reached. */

@@ -406,7 +406,7 @@ export class OpenReads implements RowObserver {
 
 /** A user that can only read must not use up the memory for the transactions of writers. */
 export function useOf({ readOnlyUser }: { readonly readOnlyUser?: string | undefined }): CallUse {
-  return readOnlyUser === undefined ? 'requests' : 'waits';
+  return readOnlyUser === undefined ? 'requests' : 'readOnly';
 }
 
 function chargeOfRead({ space, set, state }: OpenRead, use: CallUse): Charge {

@@ -606,8 +606,11 @@ test('open reads are refused beyond the memory of their space, except those of t
 test('the reads of a user that cannot write leave the memory of requests to the others [10.17]', (t) => {
   const [here] = newPair();
   ask(here, { readOnlyUser: 'guest' });
-  t.is(here.callMemory.bytes.requests, 0);
-  t.true(here.callMemory.bytes.waits > 0);
+  here.limitCalls('requests', here.callMemory.bytes.requests);
+  t.is(here.take('found').length, 1);
+  ask(here, { readOnlyUser: 'guest' });
+  t.deepEqual(answers(here), ['900 WAITERS_EXHAUSTED']);
+  t.truthy(checkOf(here));
 });
 
 test('a commit that has read too many keys is rejected before its checks are collected [10.15]', (t) => {
@@ -806,6 +809,18 @@ test('T6: a stale read is a conflict, even if a tuple of another partition stays
     t.deepEqual(answers(here), [`10 ${reason}`]);
     t.deepEqual([there.state.intents.count, there.state.tuples.counts().ready], [0, 1]);
   }
+});
+
+test('T7: a commit without changes waits for an intent that would change its read', (t) => {
+  const [here, there] = newPair();
+  const reads = [checkOf(there)];
+  commit(here, 1, part(here, [setting(1)]), part(there, [setting(1)]));
+  send(here, there);
+  there.receive(1, { kind: 'validate', call: 7, space: testSpace, age: 9, reads, waits: false });
+  there.settle();
+  t.deepEqual(answers(there), []);
+  pass(2_000, here, there);
+  t.deepEqual(answers(there), ['7 CONFLICT']);
 });
 
 test('T10: a transaction without changes does not wound two writers in turns [15.3]', (t) => {
