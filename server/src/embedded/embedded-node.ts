@@ -1,6 +1,7 @@
 /** Runs the node of a folder in a thread of this process, unless another process does (decision 0026). */
 
 import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { type Client, setProgram, TupletError } from '@tuplet/client';
@@ -49,9 +50,12 @@ export class EmbeddedNode {
         `data folder ${folder} belongs to user ${owner}; run the program as that user`,
       );
     // An empty folder would lack the program's definitions, such as its unique keys.
-    if (this.#client !== undefined && !existsSync(folder))
+    if (
+      this.#client !== undefined &&
+      !['log', 'node.json'].some((name) => existsSync(join(folder, name)))
+    )
       throw unavailable(
-        `data folder ${folder} no longer exists; put it back, or close the space and open it again`,
+        `data folder ${folder} no longer exists, or is empty; put it back, or close the space and open it again`,
       );
     if (this.#isClosed) return;
     const { worker, started, exit } = this.#startThread();

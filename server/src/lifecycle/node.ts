@@ -396,7 +396,7 @@ async function startMonitored(
   const gateway: Gateway = await Gateway.open({
     router,
     eventSources: membership.peerTransport.eventSources(),
-    starts: isSingleFolder ? await recordStart(disk) : undefined,
+    starts: isSingleFolder ? await recordStart(disk, host) : undefined,
     historyPage: (request) => membership.peerTransport.historyPage(request),
     admin: adminOf(parts, openPeerPort, startedMs),
     stateOf: (...group) => membership.peerTransport.stateOf(...group),

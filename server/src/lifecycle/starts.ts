@@ -4,7 +4,8 @@
  */
 import { randomInt } from 'node:crypto';
 import type { Disk } from '../base/environment.ts';
-import type { Starts } from '../node/notify/cursor.ts';
+import type { PartitionHost } from '../node/host/partition-host.ts';
+import type { RecordedStart, Starts } from '../node/notify/cursor.ts';
 import { type JsonFile, readJson, writeJson } from './json-file.ts';
 
 const startsFile: JsonFile = { name: 'starts.json', what: 'list of starts' };
@@ -12,13 +13,21 @@ const startsFile: JsonFile = { name: 'starts.json', what: 'list of starts' };
 const startsMax = 1_000;
 
 /** Adds the present start. Never rejects: without the file, for example on a full disk, no cursor is checked. */
-export async function recordStart(disk: Disk): Promise<Starts | undefined> {
-  const current = randomInt(1, 2 ** 48);
+export async function recordStart(
+  disk: Disk,
+  host: Pick<PartitionHost, 'partitions'>,
+): Promise<Starts | undefined> {
   const stored = await readJson(disk, startsFile).catch(() => undefined);
-  const { ids: earlier } = { ids: [], ...stored };
-  const ids = [current, ...(Array.isArray(earlier) ? earlier : [])].slice(0, startsMax);
-  return await writeJson(disk, startsFile, { ids }).then(
-    () => ({ current, known: new Set(ids) }),
+  const [last, ...older] = { starts: [] as RecordedStart[], ...stored }.starts;
+  const led = host.partitions().filter(({ leader }) => leader !== undefined);
+  const ends = Object.fromEntries(
+    led.map(({ partition, state }) => [partition, state.revisionBeforeLead]),
+  );
+  const current = { id: randomInt(1, 2 ** 48), ends: {} };
+  const earlier = last === undefined ? [] : [{ id: last.id, ends }, ...older];
+  const starts: Starts = [current, ...earlier.slice(0, startsMax - 1)];
+  return await writeJson(disk, startsFile, { starts }).then(
+    () => starts,
     () => undefined,
   );
 }

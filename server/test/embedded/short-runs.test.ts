@@ -69,14 +69,19 @@ test.serial(
       await using events = space.notify(['n', m.int], { from });
       await events.ready;
     };
-    const kept = await run(folder, 0, (space) => write(space, 1));
-    execFileSync('cp', ['-a', 'data', 'copy'], { cwd: root });
-    const lost = await run(folder, 0, (space) => write(space, 1));
+    const [kept = '', ...lost] = await run(folder, 0, async (space) => {
+      const before = await write(space, 1);
+      // The node runs in this thread, so this is like a snapshot of its volume.
+      execFileSync('cp', ['-a', 'data', 'copy'], { cwd: root });
+      return [before, await write(space, 1)];
+    });
+    lost.push(await run(folder, 0, (space) => write(space, 1)));
     execFileSync('sh', ['-c', 'rm -r data && mv copy data'], { cwd: root });
     await run(folder, 0, async (space) => {
       await write(space, 10);
       await resume(space, kept);
-      t.like(await t.throwsAsync(resume(space, lost)), { reason: 'CURSOR_COMPACTED' });
+      for (const each of lost)
+        t.like(await t.throwsAsync(resume(space, each)), { reason: 'CURSOR_COMPACTED' });
     });
   },
 );

@@ -118,6 +118,8 @@ export class PartitionState implements PartitionParts {
   appliedIndex: LogIndex = 0 as LogIndex;
   /** Y5: the counter in its revisions, minus the log index. Undefined while its revisions are plain log indexes. */
   revisionOffset: number | undefined;
+  /** The revision that the last leader has found. Not in snapshots. */
+  revisionBeforeLead: number | undefined;
   /** The partition's clock at the last applied entry (semantics 4.24). */
   timestampMs: TimestampMs = 0 as TimestampMs;
   /**
@@ -242,7 +244,11 @@ export class PartitionState implements PartitionParts {
     this.level = entry.level;
     this.finished.beginEntry();
     postponeDeadlines(this, lastMs);
-    if (entry.command.kind === 'lead') this.requests.noticeLeader(lastMs, this.timestampMs);
+    if (entry.command.kind === 'lead') {
+      this.requests.noticeLeader(lastMs, this.timestampMs);
+      // Raft puts an empty entry before this one.
+      this.revisionBeforeLead = this.revision - 2;
+    }
     const outcome = applyCommand(this, this.#unlessSkipped(entry.command));
     this.sessions.endEntry(this.timestampMs);
     this.requests.endEntry(this.timestampMs);

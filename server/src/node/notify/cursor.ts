@@ -41,11 +41,24 @@ export interface Branch {
 /** A stream must begin again if a place needs more sides, or a side more branches. */
 export const sidesMax = 64;
 
-/** The random ids of the starts of a single node. */
-export interface Starts {
-  readonly current: number;
-  /** Those that its folder has seen. Any other one has happened in another copy of the folder. */
-  readonly known: ReadonlySet<number>;
+/** One run of a single node. */
+export interface RecordedStart {
+  readonly id: number;
+  /** The last revision of each partition, as the next start has found it. */
+  readonly ends: Readonly<Record<number, number | undefined>>;
+}
+
+/** The starts that a folder has seen, the present one first. */
+export type Starts = readonly [RecordedStart, ...RecordedStart[]];
+
+/** Whether a cursor comes from a history that the folder lacks, because an older copy was restored. */
+export function isLost({ start, places }: Cursor, starts: Starts | undefined): boolean {
+  if (start === undefined || starts === undefined) return false;
+  const ends = starts.find(({ id }) => id === start)?.ends;
+  return (
+    ends === undefined ||
+    [...places].some(([partition, { revision }]) => revision > (ends[partition] ?? revision))
+  );
 }
 
 /** What all cursors of a stream share. */

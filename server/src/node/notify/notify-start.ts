@@ -14,7 +14,7 @@ import { cursorInvalid, queryFingerprint } from '../router/cursors.ts';
 import { type Failure, invalid, isFailure } from '../router/failure.ts';
 import type { SpaceRef } from '../router/request.ts';
 import type { SpaceDirectory } from '../router/routing.ts';
-import { decodeCursor, type Place, type Starts } from './cursor.ts';
+import { decodeCursor, isLost, type Place, type Starts } from './cursor.ts';
 import type { EventReader, EventSources, EventsBounds } from './event-sources.ts';
 import {
   catchingUp,
@@ -148,7 +148,7 @@ export function openNotify(
     opened(cursorCompacted(unknown[0]));
     return;
   }
-  const origin = { fingerprint, start: sources.starts?.current };
+  const origin = { fingerprint, start: sources.starts?.[0].id };
   const parts = { space: space.id, origin, template, kinds, present, woken, relatives };
   // The stream finds some of these partitions only later, at their splits and merges.
   const parents = partitions.flatMap((each) => ancestry(splits, each).map(({ parent }) => parent));
@@ -229,8 +229,6 @@ function placesOf(
   }
   const cursor = decodeCursor(given);
   if (cursor?.fingerprint !== fingerprint || cursor.places.size === 0) return cursorInvalid;
-  if (cursor.start !== undefined && starts?.known.has(cursor.start) === false)
-    return cursorOfOtherCopy;
   // Y10: the stream finds all other partitions at their splits and merges.
   const places = new Map(cursor.places);
   for (const [partition, { layout }] of places) {
@@ -238,7 +236,10 @@ function placesOf(
     if (lineage.groups.includes(partition) || layout > lineage.layout) continue;
     return lineage.knows(partition) ? cursorCompacted(partition) : cursorInvalid;
   }
-  return withSeen(request, places) ?? places;
+  return (
+    withSeen(request, places) ??
+    (isLost({ ...cursor, places }, starts) ? cursorOfOtherCopy : places)
+  );
 }
 
 /**
