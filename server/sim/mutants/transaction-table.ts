@@ -99,8 +99,8 @@ export const transactionMutants: readonly Mutant[] = [
   one(
     'T7: a commit without changes ignores intents',
     `${leader}/transactions/validations.js`,
-    'if (intent !== undefined && !(wounds && hasWounded))',
-    'if (false)',
+    'reads && state.intents.count > 0',
+    'false',
   ),
   one(
     'T7: a failed condition counts although a read has changed',
