@@ -163,7 +163,8 @@ export class SpaceReserve {
         }
         while (size < this.#wantedBytes && isWanted()) {
           const bytes = Math.min(zeros.length, this.#wantedBytes - size);
-          if (!(await file.allocate?.(size, bytes))) await file.write(size, zeros.subarray(0, bytes));
+          if (!(await file.allocate?.(size, bytes)))
+            await file.write(size, zeros.subarray(0, bytes));
           await file.sync();
           size += bytes;
         }
