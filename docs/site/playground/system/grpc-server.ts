@@ -24,6 +24,8 @@ interface CallListener {
 class ServerCall {
   /** An HTTP/2 stream without a session, so a node sets no receive windows. */
   readonly stream: object = {};
+  /** Messages arrive whole, so a node finds no parts to release. */
+  readonly decoder: object = {};
   readonly metadata: CallMetadata;
   readonly #wire: Wire;
   readonly #id: number;
