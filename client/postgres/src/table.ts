@@ -127,7 +127,8 @@ export async function inspect(
   name: TableName,
   { keyColumns, spelled = [], columns = [], allow = [] }: TableUse,
 ): Promise<Table> {
-  const { rows } = await connection.query(catalogQuery, [name.sql, allow, columns]);
+  const watched = columns.length > 0 ? [...keyColumns, ...columns] : [];
+  const { rows } = await connection.query(catalogQuery, [name.sql, allow, watched]);
   const catalog: Catalog = JSON.parse(String(rows[0]?.['catalog']));
   const found = new Map(catalog.columns?.map((each) => [each.name, each]));
   const check = (column: string): TableColumn | string =>
