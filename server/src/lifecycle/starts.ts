@@ -15,7 +15,7 @@ const startsMax = 1_000;
 /** Adds the present start. Never rejects: without the file, for example on a full disk, no cursor is checked. */
 export async function recordStart(
   disk: Disk,
-  host: Pick<PartitionHost, 'partitions'>,
+  host: Pick<PartitionHost, 'partitions' | 'map'>,
 ): Promise<Starts | undefined> {
   const stored = await readJson(disk, startsFile).catch(() => undefined);
   const [last, ...older] = { starts: [] as RecordedStart[], ...stored }.starts;
@@ -23,8 +23,11 @@ export async function recordStart(
   const ends = Object.fromEntries(
     led.map(({ partition, state }) => [partition, state.revisionBeforeLead]),
   );
+  const { lineage, pendingChange } = host.map.cluster;
+  // A stream can follow a split or a merge before the map has it.
+  const layoutMax = lineage.layout + (pendingChange === undefined ? 0 : 1);
   const current = { id: randomInt(1, 2 ** 48), ends: {} };
-  const earlier = last === undefined ? [] : [{ id: last.id, ends }, ...older];
+  const earlier = last === undefined ? [] : [{ id: last.id, ends, layoutMax }, ...older];
   const starts: Starts = [current, ...earlier.slice(0, startsMax - 1)];
   return await writeJson(disk, startsFile, { starts }).then(
     () => starts,

@@ -46,6 +46,8 @@ export interface RecordedStart {
   readonly id: number;
   /** The last revision of each partition, as the next start has found it. */
   readonly ends: Readonly<Record<number, number | undefined>>;
+  /** The same for the layout. */
+  readonly layoutMax?: number;
 }
 
 /** The starts that a folder has seen, the present one first. */
@@ -54,10 +56,12 @@ export type Starts = readonly [RecordedStart, ...RecordedStart[]];
 /** Whether a cursor comes from a history that the folder lacks, because an older copy was restored. */
 export function isLost({ start, places }: Cursor, starts: Starts | undefined): boolean {
   if (start === undefined || starts === undefined) return false;
-  const ends = starts.find(({ id }) => id === start)?.ends;
-  return (
-    ends === undefined ||
-    [...places].some(([partition, { revision }]) => revision > (ends[partition] ?? revision))
+  const found = starts.find(({ id }) => id === start);
+  if (found === undefined) return true;
+  const { ends, layoutMax = Number.POSITIVE_INFINITY } = found;
+  return [...places].some(
+    ([partition, { revision, layout }]) =>
+      layout > layoutMax || revision > (ends[partition] ?? revision),
   );
 }
 
