@@ -1229,7 +1229,7 @@ parallel('a write-behind ends if its tag loses the unique key', async (t) => {
   await ended;
 });
 
-parallel('a write-behind of another space is no standby', async (t) => {
+parallel('a write-behind does not rely on one of another space', async (t) => {
   const sql = 'create table contested (id int primary key, value int)';
   const { space, Item, options } = await withItems('contested', sql, m.int, m.int);
   await using _ = writeBehind(space, Item, options);
