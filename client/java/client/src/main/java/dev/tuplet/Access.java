@@ -6,6 +6,8 @@ import io.grpc.InsecureChannelCredentials;
 import io.grpc.ManagedChannelBuilder;
 import io.grpc.Metadata;
 import io.grpc.TlsChannelCredentials;
+import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
+import io.grpc.netty.shaded.io.netty.channel.ChannelOption;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
@@ -51,9 +53,14 @@ record Access(Access.Tls tls, String token, Path tokenFile, Predicate<String> ma
   /** The address is {@code host:port}, or the absolute path of a Unix socket. */
   private static ManagedChannelBuilder<?> builderFor(
       String address, ChannelCredentials credentials) {
-    if (address.startsWith("/"))
-      return Grpc.newChannelBuilder("unix://" + Path.of(address).toUri().getRawPath(), credentials)
-          .overrideAuthority("localhost");
+    if (address.startsWith("/")) {
+      var target = "unix://" + Path.of(address).toUri().getRawPath();
+      var builder = Grpc.newChannelBuilder(target, credentials);
+      // gRPC sets this option of TCP, and Netty would warn of it at each connection.
+      if (builder instanceof NettyChannelBuilder netty)
+        netty.withOption(ChannelOption.SO_KEEPALIVE, null);
+      return builder.overrideAuthority("localhost");
+    }
     return Grpc.newChannelBuilder(
         "dns:///" + address.replace("[", "%5B").replace("]", "%5D"), credentials);
   }
