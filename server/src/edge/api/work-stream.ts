@@ -92,6 +92,7 @@ export class WorkStream {
   #isReceiving = false;
   #isAwake = false;
   #isGone = false;
+  #isCharged = false;
   #onGone: (() => void) | undefined;
 
   constructor(stream: ExchangeStream, ports: WorkPorts) {
@@ -244,6 +245,9 @@ export class WorkStream {
     const target = isFailure(space) ? space : space.target(template, 'template', true);
     const templates = isFailure(target) ? [] : [target.template];
     charges.set(this, { space: id, use: 'waits', bytes: workerBytes + template.length, templates });
+    // Otherwise one user could fill the memory of a space before its own account.
+    this.#stream.caller?.owner?.account.add('waits', workerBytes);
+    this.#isCharged = true;
     return undefined;
   }
 
@@ -370,6 +374,7 @@ export class WorkStream {
     this.#isGone = true;
     this.#ports.workers.delete(this);
     this.#ports.router.charges.release(this);
+    if (this.#isCharged) this.#stream.caller?.owner?.account.add('waits', -workerBytes);
     this.#countUnsent(-this.#unsentBytes);
     this.#worker?.enter('disconnected');
     this.#onGone?.();

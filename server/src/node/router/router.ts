@@ -59,8 +59,8 @@ const accountPartitionBytes = 512;
 /** Memory of a waiting call in the router and on its Exchange, and what each partition and each read adds, in bytes. */
 const waitingCallBytes = 3_072;
 const waitingPartBytes = 256;
-/** How many takes without room to wait can search at a time. Thousands of retries would fill every queue. */
-const searchingTakesMax = 16;
+/** How many reads and takes without room to wait can search at a time. Thousands of retries would fill every queue. */
+const searchingCallsMax = 16;
 /** Small requests that cause much work: they make more calls, or keep the ids of all their matches. */
 const heavyKinds: ReadonlySet<Request['kind']> = new Set([
   'change-jobs',
@@ -162,8 +162,8 @@ export class Router {
   readonly #unwatch: Cancel;
   readonly #onEnded: ((kind: Request['kind'], tookMs: number) => void) | undefined;
   #nextCall: CallId = 1;
-  /** The takes that had no room to wait, and search once instead. Some may have ended. */
-  #searchingTakes: CallId[] = [];
+  /** The reads and takes that had no room to wait, and search once instead. Some may have ended. */
+  #searchingCalls: CallId[] = [];
   /** Version of the map when the router last looked for dropped spaces. */
   #mapEpoch: number;
   /** Total size of the messages sent to leaders, in bytes. */
@@ -257,10 +257,11 @@ export class Router {
   call(request: Request, listener: AnswerListener, tag = 0, owner?: SessionOwner): CallId {
     this.#overloaded = undefined;
     const noRoom = isWaiting(request) ? this.#noRoomToWait(request) : undefined;
-    if (noRoom !== undefined && request.kind === 'take' && this.#hasRoomForSearch()) {
+    const searches = request.kind === 'take' || request.kind === 'read';
+    if (noRoom !== undefined && searches && this.#hasRoomForSearch()) {
       const once = { ...request, waitMs: 0 };
       const call = this.call(once, failingIfNothing(listener, noRoom), tag, owner);
-      this.#searchingTakes.push(call);
+      this.#searchingCalls.push(call);
       return call;
     }
     const rejection = this.#rejection(request, owner) ?? noRoom;
@@ -283,8 +284,8 @@ export class Router {
   }
 
   #hasRoomForSearch(): boolean {
-    this.#searchingTakes = this.#searchingTakes.filter(this.#isOpen);
-    return this.#searchingTakes.length < searchingTakesMax;
+    this.#searchingCalls = this.#searchingCalls.filter(this.#isOpen);
+    return this.#searchingCalls.length < searchingCallsMax;
   }
 
   /** Names the client in a claim, unless the space is known to have no history (semantics 13.4). */
@@ -881,7 +882,7 @@ function isUpkeep({ kind }: Request): boolean {
   return kind === 'keep-session' || kind === 'acknowledge' || kind === 'close-session';
 }
 
-/** Replaces the answer "nothing found", which would be too early for a take that wanted to wait. */
+/** Replaces the answer "nothing found", which would be too early for a call that wanted to wait. */
 function failingIfNothing(listener: AnswerListener, failure: Failure): AnswerListener {
   const failing: AnswerListener = (answer, tag, tookMs) =>
     listener(answer.kind === 'nothing' ? failure : answer, tag, tookMs);

@@ -85,6 +85,10 @@ test('a worker counts in its account from its start until its last call has ende
   t.is(seen.bytes, 0);
 });
 
+test('an idle worker counts in its account as it does in its space [10.10]', (t) => {
+  t.true(resume([]).seen.bytes >= 96 * 1_024);
+});
+
 test('the sessions of a worker are renewed a few at a time [10.10]', (t) => {
   const { seen, turns } = resume(many);
   turns.shift()?.();
@@ -109,7 +113,7 @@ test('a message waits undecoded while its user has used up the turn [10.10]', (t
   const { seen, stream } = resume([], { now: (run: () => void) => waiting.push(run) });
   waiting.shift()?.();
   stream.emit('data', WorkRequest.encode({ reports }));
-  t.true(seen.isPaused && seen.bytes < 10_000);
+  t.true(seen.isPaused && seen.bytes < 110_000);
   waiting.shift()?.();
   t.like(seen, { commits: 1, isPaused: false });
 });

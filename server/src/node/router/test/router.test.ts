@@ -852,13 +852,17 @@ test('a router rejects calls while its open ones use too much memory', (t) => {
   bench.one('mutate');
 });
 
-test('without room to wait, a few takes search once, and reads are rejected [10.17]', (t) => {
+test('without room to wait, a few takes and reads search once [10.17]', (t) => {
   const bench = new RouterBench({ callMemory: new CallMemory({ usableBytes: () => 1 }) });
   const take = (sequence: number) =>
     bench.call(takeOf({ ...operation(), sequence: sequence as Sequence }, template('job', any)));
   const waiting = bench.call(read());
-  t.is(reasonOf(bench.call(read()).answers[0]), 'WAITERS_EXHAUSTED');
   bench.sent();
+  const reading = bench.call(read());
+  const search = bench.one('read');
+  t.true(search.waitEnded);
+  bench.reply(search, search.to, { kind: 'nothing' });
+  t.is(reasonOf(reading.answers[0]), 'WAITERS_EXHAUSTED');
   const first = take(1);
   const message = bench.one('take');
   t.true(message.waitEnded);
