@@ -318,3 +318,9 @@ export const workerBytesMax = 256;
 
 /** The age of a transaction is its start in ms times this, plus a random number. See `id` in tuplet.v1.Transaction. */
 export const agesPerMs = 1_024;
+
+/** A waiter can need this many tuples: those of one verb, and those that its transaction has taken before. */
+export const neededMax: number = 2 * resultsMax;
+
+/** A waiter keeps its turn at this many strict needs while it waits for another one. */
+export const keptNeedsMax = 7;

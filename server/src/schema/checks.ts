@@ -17,7 +17,7 @@ import {
 import { isNodeAddress } from '../base/address.ts';
 import { requestIdBytesMax, requestUserBytes } from '../base/limits.ts';
 import { fromByteString } from './fields.ts';
-import type { SettledClaim, Step, Wait, WaitMessage } from './gen/log.ts';
+import type { Need, SettledClaim, Step } from './gen/log.ts';
 
 /** Checks that a request id has 1 to 64 bytes in hex, and the hash of its user 8. */
 export function checkRequestId({
@@ -129,22 +129,14 @@ export function checkOutboxMessages({
 }: {
   readonly outboxMessages: readonly {
     readonly tuples: readonly EncodedTuple[];
-    readonly wait?: WaitMessage | undefined;
   }[];
 }): void {
-  for (const { tuples, wait } of outboxMessages) {
-    checkTuples({ tuples });
-    if (wait?.kind === 'request' && !wait.reads?.length) checkWait(wait);
-    for (const bytes of wait?.kind === 'matches' ? wait.tuples : []) checkBytes({ bytes });
-  }
+  for (const message of outboxMessages) checkTuples(message);
 }
 
-/** Checks steps and waits. */
+/** Checks the steps that workers report. */
 export function checkClaims({ claims }: { readonly claims: readonly SettledClaim[] }): void {
-  for (const { settlement } of claims) {
-    if (settlement.kind === 'step') checkStep(settlement);
-    if (settlement.kind === 'wait' && settlement.template !== '') checkWait(settlement);
-  }
+  for (const { settlement } of claims) if (settlement.kind === 'step') checkStep(settlement);
 }
 
 /** Checks the step of a transaction. */
@@ -152,14 +144,15 @@ export function checkClaimAction({ step }: { readonly step?: Step | undefined })
   if (step !== undefined) checkStep(step);
 }
 
-function checkWait({ template, count }: Pick<Wait, 'template' | 'count'>): void {
+/** Checks what a waiter needs, or what a step has waited for. */
+export function checkNeed({ template, count }: Pick<Need, 'template' | 'count'>): void {
   if (count < 1 || isProblem(compileTemplate(fromByteString(template))))
     throw malformed('a wait must have a valid template and count');
 }
 
 function checkStep({ result, wait, tuples = [] }: Step): void {
   for (const bytes of tuples) checkBytes({ bytes });
-  if (wait?.template) checkWait(wait);
+  if (wait?.template) checkNeed(wait);
   if (result !== undefined && canonicalValue(result) !== result)
     throw malformed('the result of a step is not a value in canonical form');
 }

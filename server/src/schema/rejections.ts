@@ -83,6 +83,8 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
       'the template of an increment needs plain values for the tag and its key (or its former key, while the tag is still split); to change any of several records, use transact with tx.read and tx.put',
   ],
   'no-match': ['CONDITION_FAILED', () => 'no tuple matches the template of the increment'],
+  // Its values are for the router: see `mustWait`.
+  'must-wait': ['MUST_WAIT', () => 'the increment must wait for its turn'],
   conflict: [
     'CONFLICT',
     (what) =>
