@@ -3,10 +3,11 @@ import type { Row } from '../../../partition/store/rows.ts';
 import type { Key } from './queue.ts';
 
 /**
- * `waiting`: ready. `delayed`: no take can get it, but it keeps its turn in an ordered key. `reserved`: offered
- * to a take, or named by an entry in flight. `running`: handed over or claimed. `absent`: not in a queue.
+ * `delayed`: delayed or waiting, so that no take can get it, but it keeps its turn in an ordered key. `reserved`:
+ * offered to a take, or named by an entry in flight. `running`: handed over or claimed.
+ * `absent`: not in a queue.
  */
-const statuses = ['absent', 'waiting', 'delayed', 'reserved', 'running'] as const;
+const statuses = ['absent', 'ready', 'delayed', 'reserved', 'running'] as const;
 export type Status = (typeof statuses)[number];
 
 export class JobColumns {

@@ -36,11 +36,11 @@ export class Key {
   readonly number: number;
   readonly weight: number;
   /** Number of jobs by status. */
-  waiting = 0;
+  ready = 0;
   delayed = 0;
   reserved = 0;
   running = 0;
-  /** Number of waiting jobs that continue after a wait, and of reserved jobs that do not. */
+  /** Number of ready jobs that continue after a wait, and of reserved jobs that do not. */
   resuming = 0;
   starting = 0;
   /** How many more of its jobs can begin now, and how many of them need no room in a rate. */
@@ -96,7 +96,7 @@ export class Queue {
   readonly number: number;
   readonly defined: Defined;
   readonly definition: Definition;
-  /** Has the waiting jobs. If the keys are ordered, also the delayed ones. */
+  /** Has the ready jobs. If the keys are ordered, also the delayed ones. */
   readonly all: QueueIndex;
   /** For takes that match only some of the jobs. */
   templates: readonly TemplateIndex[] = [];
@@ -122,9 +122,9 @@ export class Queue {
   /** By hash. Has only keys with jobs. */
   readonly #keys = new NumberMap<Key>();
   readonly #freeNumbers: number[] = [];
-  #waiting = 0;
+  #ready = 0;
   #running = 0;
-  /** How many waiting jobs could begin now without the total limits. */
+  /** How many ready jobs could begin now without the total limits. */
   #unblocked = 0;
   /** The sums of these fields of all keys. */
   #resumable = 0;
@@ -143,7 +143,7 @@ export class Queue {
 
   /** Number of ready jobs that could not all begin now. */
   get blocked(): number {
-    return this.#waiting - Math.max(0, Math.min(this.#unblocked, this.#totalRoom()));
+    return this.#ready - Math.max(0, Math.min(this.#unblocked, this.#totalRoom()));
   }
 
   /** Whether a take that matches all jobs would get one. */
@@ -190,7 +190,7 @@ export class Queue {
   /** Whether the order and the limits let a job begin now. */
   admits(row: Row): boolean {
     const key = this.#host.columns.key(row);
-    if (key === undefined || this.#host.columns.status(row) !== 'waiting') return false;
+    if (key === undefined || this.#host.columns.status(row) !== 'ready') return false;
     if (key.room <= 0 || this.#totalRoom() <= 0) return false;
     const canStart = key.canStart && this.#totalStarts() > 0;
     if (!canStart && !this.#host.columns.resuming.has(row)) return false;
@@ -211,8 +211,8 @@ export class Queue {
     this.#withdraw(key);
     if (this.#isListed(from)) this.all.delete(key, row);
     for (const each of this.templates)
-      if (from === 'waiting') each.leave(key, row, to === 'reserved' || to === 'delayed');
-      else if (to !== 'waiting') each.forget(row);
+      if (from === 'ready') each.leave(key, row, to === 'reserved' || to === 'delayed');
+      else if (to !== 'ready') each.forget(row);
     this.#count(key, row, from, -1);
     const hasRate = this.definition.total.max + this.definition.perKey.max > 0;
     if (hasRate && this.#host.isResuming(row)) columns.resuming.add(row);
@@ -220,17 +220,17 @@ export class Queue {
     this.#count(key, row, to, 1);
     if (this.definition.isFair) this.#takeTurn(key, from, to);
     if (this.#isListed(to)) this.all.add(key, row);
-    if (to === 'waiting')
+    if (to === 'ready')
       for (const each of this.templates) if (each.wants(row)) each.index.add(key, row);
     columns.setStatus(row, to);
     this.#offer(key);
     return from;
   }
 
-  /** Adds a waiting job to one of the `templates`. */
+  /** Adds a ready job to one of the `templates`. */
   list(index: QueueIndex, row: Row): void {
     const key = this.#host.columns.key(row);
-    if (key?.queue !== this || this.#host.columns.status(row) !== 'waiting') return;
+    if (key?.queue !== this || this.#host.columns.status(row) !== 'ready') return;
     index.withdraw(key);
     index.add(key, row);
     index.offer(key, this.#oldestOf(key));
@@ -277,19 +277,19 @@ export class Queue {
   }
 
   #isListed(status: Status): boolean {
-    return status === 'waiting' || (status === 'delayed' && this.definition.isOrdered);
+    return status === 'ready' || (status === 'delayed' && this.definition.isOrdered);
   }
 
   #count(key: Key, row: Row, status: Status, by: 1 | -1): void {
     if (status === 'absent') return;
     key[status] += by;
     const isResuming = this.#host.columns.resuming.has(row);
-    if (status === 'waiting' && isResuming) key.resuming += by;
+    if (status === 'ready' && isResuming) key.resuming += by;
     if (status === 'reserved' && !isResuming) {
       key.starting += by;
       this.#starting += by;
     }
-    if (status === 'waiting') this.#waiting += by;
+    if (status === 'ready') this.#ready += by;
     else if (status === 'running') this.#running += by;
     else if (status === 'reserved' && by > 0) this.reserved.add(row);
     else if (status === 'reserved') this.reserved.delete(row);
@@ -299,17 +299,17 @@ export class Queue {
     const step = 1 / key.weight;
     if (to === 'reserved') key.turn = Math.max(key.turn, this.#virtualTime) + step;
     // No take has got the job, for example because an offer was declined.
-    else if (from === 'reserved' && to === 'waiting') key.turn -= step;
+    else if (from === 'reserved' && to === 'ready') key.turn -= step;
     else if (from === 'reserved') {
       this.#virtualTime = Math.max(this.#virtualTime, key.turn - step);
       key.charge(this.#host.timestampMs());
-    } else if (to === 'waiting' && key.waiting === 1)
+    } else if (to === 'ready' && key.ready === 1)
       // A key must not save up turns while it has no jobs.
       key.turn = Math.max(key.turn, this.#virtualTime + step);
   }
 
   #withdraw(key: Key): void {
-    this.#unblocked -= Math.max(0, Math.min(key.room, key.waiting));
+    this.#unblocked -= Math.max(0, Math.min(key.room, key.ready));
     this.#resumable -= key.resumable;
     this.all.withdraw(key);
     for (const { index } of this.templates) index.withdraw(key);
@@ -319,21 +319,21 @@ export class Queue {
     const { perKey, isOrdered } = this.definition;
     const oldest = this.#oldestOf(key);
     const isFree =
-      key.reserved + key.running === 0 && this.#host.columns.status(oldest) === 'waiting';
-    const starts = key.waiting === 0 ? 0 : this.#starts(perKey, key.hash, key.starting);
+      key.reserved + key.running === 0 && this.#host.columns.status(oldest) === 'ready';
+    const starts = key.ready === 0 ? 0 : this.#starts(perKey, key.hash, key.starting);
     const resuming = isOrdered ? Number(this.#host.columns.resuming.has(oldest)) : key.resuming;
     const room =
-      key.waiting === 0
+      key.ready === 0
         ? 0
         : Math.min(freeSlots(perKey, key.reserved + key.running), starts + resuming);
     key.room = isOrdered ? Math.min(room, Number(isFree)) : room;
     key.canStart = starts > 0;
     key.resumable = Math.min(key.room, resuming);
     this.#resumable += key.resumable;
-    this.#unblocked += Math.max(0, Math.min(key.room, key.waiting));
+    this.#unblocked += Math.max(0, Math.min(key.room, key.ready));
     this.all.offer(key, oldest);
     for (const { index } of this.templates) index.offer(key, oldest);
-    if (key.waiting + key.delayed + key.reserved + key.running > 0) return;
+    if (key.ready + key.delayed + key.reserved + key.running > 0) return;
     this.#keys.delete(key.hash);
     this.#freeNumbers.push(key.number);
   }

@@ -213,7 +213,7 @@ export class Queues implements RowObserver {
     for (const [queue, index] of this.#temporary.splice(0))
       queue.templates = queue.templates.filter((each) => each !== index);
     for (const row of this.#supposed.splice(0).reverse())
-      this.#columns.key(row)?.queue.move(row, 'waiting');
+      this.#columns.key(row)?.queue.move(row, 'ready');
   }
 
   /** Those of some ready tuples that can be taken together. */
@@ -315,7 +315,7 @@ export class Queues implements RowObserver {
     // An older job of its key may not be known yet.
     const unread = queue.isBuilt ? noRow : (this.#unread.get(queue.defined.space) ?? noRow);
     if (unread !== noRow && rows.id(row) >= rows.id(unread)) return 'absent';
-    if (rows.isReady(row)) return 'waiting';
+    if (rows.isReady(row)) return 'ready';
     return rows.state(row) !== 'dead' && queue.definition.isOrdered ? 'delayed' : 'absent';
   }
 
