@@ -177,7 +177,7 @@ export class Space {
 
   /**
    * Waits for a matching tuple, and returns it without removing it. Resolves with undefined if there is none
-   * within `waitMs`. It also finds a tuple that is claimed, delayed or dead. To leave those out, set `states`.
+   * within `waitMs`. It also finds a tuple that is claimed, delayed, waiting or dead. To leave those out, set `states`.
    *
    * ```ts
    * const [, , result] = await space.read(['result', 42, t.any]);
@@ -410,7 +410,7 @@ export class Space {
 
   /**
    * Counts matching tuples, or all tuples without a template. A tuple counts until its work is done:
-   * also while it is claimed, delayed or dead.
+   * also while it is claimed, delayed, waiting or dead.
    */
   count(template?: Template, options?: CallOptions & Omit<ReadOptions, 'waitMs'>): Promise<number> {
     return this.#calls.run(methods.count, options, countChecks, () =>
@@ -505,7 +505,7 @@ export class Space {
   }
 
   /**
-   * Returns the tuple with this key, even if it is claimed, delayed or dead. Resolves with undefined if there is
+   * Returns the tuple with this key, even if it is claimed, delayed, waiting or dead. Resolves with undefined if there is
    * none. For a key of several fields, pass a list of their values.
    */
   get<const Tag extends TagOrType>(

@@ -106,7 +106,7 @@ async function settled(
 /** Each turn must be there once, as a job or as its result, and the record must be from the same instant. */
 async function checkTurns(space: Space, turnsMin: readonly number[]): Promise<readonly string[]> {
   const found = keys.map((): number[] => []);
-  const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
+  const states = ['ready', 'claimed', 'delayed', 'waiting', 'dead'] as const;
   for await (const [, key, turn] of space.readEach([t.oneOf('job', 'done'), t.int, t.int], {
     states,
   }))

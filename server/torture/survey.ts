@@ -6,7 +6,7 @@ import { TupleReader } from '../src/core/partition/snapshot/tuple-reader.ts';
 import { foundJson, templateOf } from './convert.ts';
 import { jobKinds, jobSpace, jobsOf } from './jobs.ts';
 
-const states = ['ready', 'handed', 'claimed', 'delayed', 'dead'] as const;
+const states = ['ready', 'handed', 'claimed', 'delayed', 'waiting', 'dead'] as const;
 const readMax = 1_000;
 /** The prefixes of the unique fields that clients and workers write: `u:c0`, `u:w0`, … */
 const uniqueHeads = Array.from({ length: 10 }, (_, digit) => [`u:c${digit}`, `u:w${digit}`]).flat();

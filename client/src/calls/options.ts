@@ -47,12 +47,13 @@ export const stateNumbers = {
   claimed: 3,
   delayed: 4,
   dead: 5,
+  waiting: 6,
 } as const;
 
 /**
  * State of a tuple. `ready`: can be taken when its turn has come. `handed`: taken and not yet acknowledged. `claimed`: a
- * worker has claimed it. `delayed`: waits for a time, or for other tuples. `dead`: has failed too often, or a
- * worker reported that a retry would not help.
+ * worker has claimed it. `delayed`: becomes ready at a later time. `waiting`: its job waits for tuples, in
+ * `Claim.waitFor` or in a transaction. `dead`: has failed too often, or a worker reported that a retry would not help.
  */
 export type TupleState = keyof typeof stateNumbers;
 

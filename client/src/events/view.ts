@@ -28,7 +28,7 @@ export const viewChecks: Checks<ViewOptions<never, unknown>> = {
 };
 
 /**
- * A local copy of all matching tuples. Like `read`, it includes claimed, delayed and dead
+ * A local copy of all matching tuples. Like `read`, it includes claimed, delayed, waiting and dead
  * tuples. Iterate over it with `for … of`.
  */
 export interface View<Tuple, Key = number> extends Iterable<Tuple>, AsyncDisposable {

@@ -85,7 +85,7 @@ export class SpaceJobs {
    * dead tuples (dead letters), and to those that wait for their next attempt. To see them, call
    * `readMany` with `{ states: ['dead', 'delayed'], failed: true }`.
    *
-   * With `{ states: ['delayed'] }`, it also wakes jobs that are in `Claim.waitFor`, so that a newly
+   * With `{ states: ['waiting'] }`, it wakes the jobs that wait for tuples, so that a newly
    * deployed handler can wait for a different template. The timeout of the wait keeps running.
    *
    * By default, they can be taken again at once. Each is retried once, even if it fails again during the
@@ -93,7 +93,7 @@ export class SpaceJobs {
    *
    * Instead of a template, you can pass `metaOf(tuple)` of a tuple that you have read. The call then
    * resolves with whether this tuple is retried. It is false if the tuple has changed since, or if it
-   * is neither dead nor delayed.
+   * is not dead, delayed or waiting.
    */
   redrive(template: Template, options?: RedriveOptions): Promise<number>;
   redrive(
@@ -106,7 +106,7 @@ export class SpaceJobs {
       if (!isVersion<TupleMeta>(target))
         return changeAll(this.#calls, target, { kind: 'retry', value }, options);
       // A redrive is sent as a release, which would end a worker's claim of the tuple.
-      if (target.state !== 'dead' && target.state !== 'delayed') return Promise.resolve(false);
+      if (!['dead', 'delayed', 'waiting'].includes(target.state)) return Promise.resolve(false);
       const claim = { tupleId: target.id, revision: target.revision };
       const request = { settlement: { claim, action: { kind: 'release', value } } } as const;
       return this.#calls

@@ -144,7 +144,7 @@ async function readSchedules<Tuple>(
   options?: CallOptions,
 ): Promise<Schedule<Tuple>[]> {
   const template = [scheduleTag, t.string, t.int, t.any, t.string, t.list(t.rest), t.not(null)];
-  const states = ['ready', 'handed', 'claimed', 'delayed'] as const;
+  const states = ['ready', 'handed', 'claimed', 'delayed', 'waiting'] as const;
   const rows: Row[] = [];
   let cursor: string | undefined;
   do {

@@ -44,7 +44,7 @@ export interface TupleMeta {
   readonly failures: number;
   /**
    * Set for tuples that have failed, if they come from a read, a take or a claim. A read also sets it
-   * for claimed and delayed tuples, and the event `written` for tuples with a delay.
+   * for claimed, delayed and waiting tuples, and the event `written` for tuples with a delay.
    */
   readonly job: Job | undefined;
   /** The trace that the tuple was written with, if it comes from a read, a take or a claim. */
@@ -63,13 +63,13 @@ export interface Trace {
   readonly tracestate: string;
 }
 
-/** Details of a tuple that is claimed, delayed or has failed. */
+/** Details of a tuple that is claimed, delayed, waiting or has failed. */
 export interface Job {
   /** The session of the worker that has claimed the tuple. Undefined if it is not claimed. */
   readonly session: number | undefined;
   /** When the tuple was claimed. Undefined if it is not claimed. */
   readonly claimedAt: Timestamp | undefined;
-  /** When the tuple becomes ready, or when its claim times out. Undefined if neither applies. */
+  /** When its delay ends, or when its wait or its claim times out. Otherwise undefined. */
   readonly due: Timestamp | undefined;
   /** How many of its failures were errors, which workers have reported. */
   readonly errors: number;
@@ -85,7 +85,7 @@ export interface Job {
   readonly begunSteps: readonly string[];
   /** Set if the work must not continue. */
   readonly ending: Ending | undefined;
-  /** The `Claim.sleep` or `Claim.waitFor` that a delayed job is in. It lasts at most until `due`. */
+  /** The `Claim.sleep` or `Claim.waitFor` that the job is in. It lasts at most until `due`. */
   readonly wait: Wait | undefined;
   /** Set if its last worker had `onDead`. If the job is stopped, it then waits for such a worker. */
   readonly canEnd?: boolean;

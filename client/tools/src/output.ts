@@ -11,10 +11,25 @@ export type Tuple = readonly unknown[];
 export type Format = 'table' | 'json';
 
 /** All states of a tuple, in the order of the columns of `tuplet jobs`. */
-export const tupleStates: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead', 'handed'];
+export const tupleStates: readonly TupleState[] = [
+  'ready',
+  'claimed',
+  'waiting',
+  'delayed',
+  'dead',
+  'handed',
+];
 
 /** Statistics count a ready job as `queued` instead if the order or a limit of its tag holds it back. */
-export const countedStates = ['ready', 'claimed', 'delayed', 'queued', 'dead', 'handed'] as const;
+export const countedStates = [
+  'ready',
+  'claimed',
+  'waiting',
+  'delayed',
+  'queued',
+  'dead',
+  'handed',
+] as const;
 
 /** Length of a shortened text, in characters. */
 const shortLength = 60;

@@ -19,7 +19,7 @@ import { BankBooks, type Fields, type Item, itemOf, type Version, versionsOf } f
 
 export const space: { readonly name: string } = { name: bankSpace.name };
 /** The states that a read finds by default. */
-export const states: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
+export const states: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'waiting', 'dead'];
 /** A transaction gives up after this many conflicts. */
 const conflictsMax = 10;
 const unknownOutcomes: readonly string[] = ['OUTCOME_UNKNOWN', 'TIMED_OUT', 'INTERNAL'];

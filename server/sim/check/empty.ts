@@ -19,7 +19,7 @@ interface Span {
 }
 
 /** The states that reads, counts and increments find, unless they name others. Takes need a ready tuple. */
-const visible: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
+const visible: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'waiting', 'dead'];
 const readyOnly: readonly TupleState[] = ['ready'];
 
 function statesOf(operation: Operation): readonly TupleState[] {

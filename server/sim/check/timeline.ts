@@ -102,14 +102,14 @@ const expectedStates: Readonly<Record<EventKindJson, readonly (TupleState | 'non
   TAKEN: ['ready'],
   // From `dead`, a release revives the tuple.
   RETURNED: ['handed', 'claimed', 'dead'],
-  REPLACED: ['ready', 'claimed', 'delayed', 'dead'],
-  EXPIRED: ['ready', 'handed', 'claimed', 'delayed', 'dead'],
-  CANCELLED: ['ready', 'claimed', 'delayed', 'dead'],
+  REPLACED: ['ready', 'claimed', 'delayed', 'waiting', 'dead'],
+  EXPIRED: ['ready', 'handed', 'claimed', 'delayed', 'waiting', 'dead'],
+  CANCELLED: ['ready', 'claimed', 'delayed', 'waiting', 'dead'],
   CLAIMED: ['ready'],
   COMPLETED: ['claimed'],
   FAILED: ['claimed'],
   DEAD: ['claimed'],
-  READY: ['delayed'],
+  READY: ['delayed', 'waiting'],
 };
 
 /** By event: the state of its tuple afterwards. Other events contain it. */

@@ -16,7 +16,7 @@ export const shopMutants: readonly Mutant[] = [
   one(
     'a stop does not end a delay',
     life,
-    "if (state.tuples.rows.state(row) === 'delayed')",
+    'if (state.tuples.rows.isDelayedOrWaiting(row))',
     'if (false)',
   ),
   one(

@@ -330,7 +330,7 @@ const time: readonly Mutant[] = [
       {
         file: jobLife,
         find: 'else if (rows.leaseEndMs(row) <= state.timestampMs)',
-        replace: "else if (rows.state(row) !== 'delayed')",
+        replace: 'else if (!rows.isDelayedOrWaiting(row))',
       },
       { file: apply, find: 'rows.deadlineMs(row) <= state.timestampMs', replace: 'false' },
     ],

@@ -131,8 +131,8 @@ function checkWaiting(
     if (tuples.rows.stubBytes(row) > 0) record.count('a job was in a file');
     if (jobs.get(row)?.ending?.hasBegun === true) continue;
     const id = tuples.idOf(row);
-    if (tuples.rows.state(row) === 'delayed' && Number.isFinite(books.stoppedAt(id)))
-      record.say('stops', `job ${id} was stopped, but is still delayed`);
+    if (tuples.rows.isDelayedOrWaiting(row) && Number.isFinite(books.stoppedAt(id)))
+      record.say('stops', `job ${id} was stopped, but is still ${tuples.rows.state(row)}`);
   }
 }
 
@@ -189,7 +189,7 @@ function checkDebouncing({ books, record }: ShopAtRest, all: readonly ShopEvent[
       known.isNew = true;
       if (known.state === 'claimed' && state !== 'claimed') say('has lost its claim to a put');
       else if (state === 'claimed') record.count('a put left a started job alone');
-      else if (state === 'delayed') record.count('a put postponed a waiting job');
+      else if (state === 'delayed') record.count('a put postponed a job');
     } else if (kind === 'claimed') known.isNew = checkStart({ books, record }, known, tuple);
     else if (isRemoval(event)) {
       if (known.isNew) say('is gone, but no worker has seen its last put');

@@ -103,7 +103,7 @@ export const shopPaths: readonly string[] = [
   'a stopped job died in another take',
   'a job was stopped during its claim',
   'a delayed job was stopped',
-  'a put postponed a waiting job',
+  'a put postponed a job',
   'a put left a started job alone',
   'a replaced job started over',
   'jobs reached a limit that tags share',

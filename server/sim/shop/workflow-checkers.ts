@@ -105,7 +105,7 @@ function unseenMatches(books: WorkflowBooks): number[] {
   return books.claims.flatMap((claim) => {
     const { tuple, wait } = claim;
     const end = books.eventsOf(tuple).at(-1);
-    const hadWoken = end?.kind === 'cancelled' && end.tuple.state !== 'delayed';
+    const hadWoken = end?.kind === 'cancelled' && !['waiting', 'delayed'].includes(end.tuple.state);
     if (!wait?.signals || !hadWoken || books.claimsOf(tuple).at(-1) !== claim) return [];
     return Array<number>(wait.count).fill(wait.signals.owner);
   });

@@ -209,7 +209,9 @@ export class Workflows {
       askedAt: this.#books.now(),
     };
     this.#books.sweeps.push(sweep);
-    const selection = { space, template: templateOf(jobTags, sweep), states: namesTupleState };
+    // The checkers do not expect that a wait begins again.
+    const states = namesTupleState.filter((each) => each !== 'waiting' || change.kind !== 'retry');
+    const selection = { space, template: templateOf(jobTags, sweep), states };
     const request = { kind: 'change-jobs', ...selection, change, waitMs: 2_800 } as const;
     if ((await this.#clients.call(request))?.kind === 'counted')
       sweep.answeredAt = this.#books.now();

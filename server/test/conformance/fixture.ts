@@ -24,7 +24,7 @@ export interface SharedParts {
 
 /** Longer than a case, so that no case passes only because a session has expired. */
 const sessionLeaseMs = 90_000;
-const allStates = ['ready', 'handed', 'claimed', 'delayed', 'dead'] as const;
+const allStates = ['ready', 'handed', 'claimed', 'delayed', 'waiting', 'dead'] as const;
 
 /** The usual job of a case, its template for drivers, and its result. */
 export const job = ['job', 1] as const;

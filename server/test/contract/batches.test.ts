@@ -7,7 +7,7 @@ type Job = ['job', number];
 
 const job = ['job', m.int] as const;
 const done = ['done', m.int] as const;
-const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
+const states = ['ready', 'claimed', 'delayed', 'waiting', 'dead'] as const;
 const dead = { states: ['dead'], waitMs: Number.POSITIVE_INFINITY } as const;
 const onFailure = (): void => {};
 const finish = ([, n]: Job): [string, number][] => [['done', n]];

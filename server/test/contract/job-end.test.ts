@@ -8,7 +8,7 @@ shareNodes();
 
 const job = ['job', m.rest] as const;
 const ended = ['ended', m.rest] as const;
-const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
+const states = ['ready', 'claimed', 'delayed', 'waiting', 'dead'] as const;
 const dead = { states: ['dead'], waitMs: Number.POSITIVE_INFINITY } as const;
 const delayed = { states: ['delayed'], waitMs: Number.POSITIVE_INFINITY } as const;
 const onFailure = (): void => {};

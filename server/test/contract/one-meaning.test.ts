@@ -247,7 +247,7 @@ async function join(space: Space, timeoutMs = 3_600_000): Promise<AsyncDisposabl
 }
 
 async function untilWaiting(space: Space): Promise<void> {
-  await space.read(['parent'], { states: ['delayed'], waitMs: 60_000 });
+  await space.read(['parent'], { states: ['waiting'], waitMs: 60_000 });
 }
 
 for (const when of ['before', 'after'])
@@ -554,7 +554,7 @@ both('a wait from before a split removes the match that wakes it [5.32]', async 
     await claim.waitFor('item', ['item', key, m.int]);
     return [['done', key]];
   });
-  await space.readMany(['job', m.int], { states: ['delayed'], min: 12 });
+  await space.readMany(['job', m.int], { states: ['waiting'], min: 12 });
   await bed.spread();
   await fill(space, 12);
   await advanceUntil(node, space.readMany(['done', m.int], { min: 12 }));

@@ -306,7 +306,7 @@ test('a job that waits for a tuple gets it when its turn has come [5.32, 7.10]',
     await claim.waitFor('vote', ['vote', id]);
     return [['done']];
   });
-  await space.read(['job', 2], { states: ['delayed'], waitMs: Infinity });
+  await space.read(['job', 2], { states: ['waiting'], waitMs: Infinity });
   t.is(await space.count(['vote', m.int]), 2);
   await space.take(['vote', 1]);
   t.deepEqual(await space.take(['done']), ['done']);

@@ -242,7 +242,7 @@ test('a job is dead if its handler does not await a step, and the process contin
 test('a handler that does not await a wait is reported, whenever it returns [5.32]', async (t) => {
   const { space } = await startHouse(t);
   const untilWaiting = async (): Promise<void> => {
-    await space.read(['job', 1], { states: ['delayed'], waitMs: 60_000 });
+    await space.read(['job', 1], { states: ['waiting', 'delayed'], waitMs: 60_000 });
     await space.count();
   };
   for (const [n, work] of [() => undefined, untilWaiting].entries()) {

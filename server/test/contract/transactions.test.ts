@@ -269,7 +269,7 @@ testInLayouts(
       return [['paid', amount]];
     });
     await until(
-      async () => (await space.count(['record', m.int, m.int], { states: ['delayed'] })) === 1,
+      async () => (await space.count(['record', m.int, m.int], { states: ['waiting'] })) === 1,
     );
     await space.put(['record', 1, 20]);
     const record = ['record', 1, 20];
@@ -319,7 +319,7 @@ testInLayouts(
       await claim.waitFor('payment', ['payment', id]);
       return [['ticket', seat]];
     });
-    await until(async () => (await space.count(['booking', m.int], { states: ['delayed'] })) === 3);
+    await until(async () => (await space.count(['booking', m.int], { states: ['waiting'] })) === 3);
     t.is(await space.count(['record', m.int]), 0);
     await space.writeMany(range(3).map((id) => ['payment', id]));
     for (const seat of range(3)) await space.take(['ticket', seat]);

@@ -14,7 +14,7 @@ const onDead = (_: unknown, reason: string): [string, string][] => [['done', rea
 
 /** Resolves with the order once it has left its worker. */
 function waiting(space: Space, id: number): Promise<readonly unknown[] | undefined> {
-  return space.read(['order', id], { states: ['delayed'], waitMs: forever });
+  return space.read(['order', id], { states: ['waiting', 'delayed'], waitMs: forever });
 }
 
 test('jobs that wait need no worker, and each takes its own match [5.32]', async (t) => {
@@ -37,7 +37,7 @@ test('jobs that wait need no worker, and each takes its own match [5.32]', async
   const [, , left] = await space.take([m.oneOf('approved', 'rejected'), 2, m.string]);
   t.deepEqual([taken, left].sort(), ['one', 'other']);
   t.deepEqual(runs, [1, 2, 3]);
-  t.deepEqual(await space.readMany([m.rest], { states: ['ready', 'delayed'] }), [['order', 1]]);
+  t.deepEqual(await space.readMany([m.rest], { states: ['ready', 'waiting'] }), [['order', 1]]);
 });
 
 test('a tuple wakes only one of the jobs that want it, the oldest first [5.32]', async (t) => {
@@ -74,7 +74,7 @@ test('a job fans out into 10,000 results, and another one joins them [5.6, 5.32]
     },
     { onFailure },
   );
-  await space.read(['join'], { states: ['delayed'], waitMs: forever });
+  await space.read(['join'], { states: ['waiting'], waitMs: forever });
   t.is(await space.count(['part', m.int]), 9_999);
   await space.write(['part', 0]);
   t.deepEqual(await space.take(done), ['done', 10_000]);
@@ -93,7 +93,7 @@ test('a sleep and a timeout wake the job, which then takes no later match [5.32]
   await waiting(space, 1);
   await node.advance(90_000);
   t.is(
-    metaOf(await space.readIfExists(order, { id, states: ['delayed'] }))?.job?.wait?.name,
+    metaOf(await space.readIfExists(order, { id, states: ['waiting'] }))?.job?.wait?.name,
     'parts',
   );
   t.deepEqual(
@@ -251,7 +251,7 @@ test('matches that an order or a rate holds back win at the timeout, also after 
   );
 });
 
-test('a redrive of delayed jobs gives waits their new template, and keeps their timeouts [5.34]', async (t) => {
+test('a redrive of waiting jobs gives waits their new template, and keeps their timeouts [5.34]', async (t) => {
   const { node, space, changes } = await startHouse(t);
   const deploy = (...rest: [] | [typeof m.rest]) =>
     space.worker(order, async ([, id], claim) => {
@@ -268,7 +268,7 @@ test('a redrive of delayed jobs gives waits their new template, and keeps their 
   deploy(m.rest);
   await space.write(['answer', 1, 'by ann']);
   // A merge wakes waiting jobs too.
-  t.true((await space.jobs.redrive(order, { states: ['delayed'] })) === 2 || changes() > 0);
+  t.true((await space.jobs.redrive(order, { states: ['waiting'] })) === 2 || changes() > 0);
   t.deepEqual(await space.take(done), ['done', 1, true]);
   const other = metaOf(await waiting(space, 2));
   t.true((other && (await space.jobs.redrive(other))) || changes() > 0);
@@ -395,4 +395,23 @@ test('`onDead` can undo each step of a job whose steps are full [5.20]', async (
     },
   });
   t.regex(String(await space.take(done)), /limit 262144/);
+});
+
+test('a job is waiting while it waits for tuples or in a transaction, and delayed while it sleeps [3.16]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.writeMany([1, 2, 3].map((id) => ['order', id]));
+  await using _worker = space.worker(order, async ([, id], claim) => {
+    if (id === 1) await claim.waitFor('answer', ['answer'], { timeoutMs: 3_600_000 });
+    else if (id === 2) await claim.complete((tx) => tx.take(['seat']));
+    else await claim.sleep('pause', 3_600_000);
+  });
+  const found = await Promise.all([1, 2, 3].map((id) => waiting(space, id)));
+  const [first, , last] = found.map((tuple) => metaOf(tuple));
+  t.is(first?.state, 'waiting');
+  t.truthy(first?.job?.due);
+  t.is(last?.state, 'delayed');
+  await space.read(['order', 2], { states: ['waiting'], waitMs: forever });
+  t.is(await space.count(order), 3);
+  t.is(await space.jobs.redrive(order), 0, 'they have not failed');
+  t.is(await space.jobs.redrive(order, { states: ['delayed'] }), 0);
 });

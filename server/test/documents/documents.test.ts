@@ -19,7 +19,7 @@ const serverKills = [4, 10, 16];
 /** These two must match the example. */
 const chunkLength = 8_000;
 const batchSize = 5;
-const states = ['ready', 'handed', 'claimed', 'delayed', 'dead'] as const;
+const states = ['ready', 'handed', 'claimed', 'delayed', 'waiting', 'dead'] as const;
 
 interface Webhook {
   readonly key: string;

@@ -35,7 +35,7 @@ test('every number is squared once, even if a worker is killed [3.5, 5.4]', asyn
   const squares = Array.from({ length: 10 }, (_, at) => `${at + 1} squared is ${(at + 1) ** 2}`);
   t.deepEqual(producer.lines, squares);
   t.is(await worker.end('SIGINT'), 0);
-  const states = ['ready', 'handed', 'claimed', 'delayed', 'dead'] as const;
+  const states = ['ready', 'handed', 'claimed', 'delayed', 'waiting', 'dead'] as const;
   t.is(await client.space('default').count([m.oneOf('square', 'squared'), m.rest], { states }), 0);
 });
 

@@ -133,7 +133,9 @@ class Shop {
   async checkBooks(): Promise<void> {
     const [t, space] = [this.#t, this.#space];
     const unfinished = ['order', m.any, m.any, m.any, m.any, m.oneOf('stock', 'billing')] as const;
-    while ((await space.count(unfinished, { states: ['ready', 'claimed', 'delayed'] })) > 0)
+    while (
+      (await space.count(unfinished, { states: ['ready', 'claimed', 'delayed', 'waiting'] })) > 0
+    )
       await pause(200);
     const all = { limit: 1_000 };
     const orders = await space.readMany(

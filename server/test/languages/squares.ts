@@ -19,7 +19,7 @@ export async function startServer(t: ExecutionContext): Promise<string> {
 
 /** Resolves when the space is empty: no job and no result exists twice. */
 async function isEmpty(space: Space): Promise<void> {
-  const states = ['ready', 'handed', 'claimed', 'delayed', 'dead'] as const;
+  const states = ['ready', 'handed', 'claimed', 'delayed', 'waiting', 'dead'] as const;
   // The results are counted until the server has logged that this client has received them.
   while ((await space.count(undefined, { states })) > 0) await pause(50);
 }

@@ -73,7 +73,7 @@ test('claims, waiting takes and waiting jobs continue after a merge [6.17]', asy
   const takes = numbers(10).map((id) => space.take(['mail', id, 'take']));
   const claims = [];
   for (const id of numbers(10)) claims.push(await space.claim(['user', id, m.rest]));
-  while ((await space.count(['order', m.int], { states: ['delayed'] })) < 10);
+  while ((await space.count(['order', m.int], { states: ['waiting'] })) < 10);
   await mergeAll();
   for (const claim of claims) await claim.complete([['user', claim.tuple[1], 'completed']]);
   t.is(await space.count(['user', m.int, 'completed']), 10);

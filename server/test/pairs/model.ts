@@ -86,9 +86,10 @@ export class Model {
     this.settings = settings;
   }
 
-  state(job: Job): 'dead' | 'claimed' | 'delayed' | 'ready' {
+  state(job: Job): 'dead' | 'claimed' | 'waiting' | 'delayed' | 'ready' {
     if (job.isDead) return 'dead';
     if (job.claim !== undefined) return 'claimed';
+    if (job.wait?.count) return 'waiting';
     return job.dueMs !== undefined ? 'delayed' : 'ready';
   }
 

@@ -207,7 +207,7 @@ function recipe(title: string, scene: Scene): void {
   });
 }
 
-const states = ['ready', 'handed', 'claimed', 'delayed', 'dead'] as const;
+const states = ['ready', 'handed', 'claimed', 'delayed', 'waiting', 'dead'] as const;
 /** How long a check waits, in ms. */
 const waitMs = 60_000;
 

@@ -138,7 +138,7 @@ test('a list has pages, and needs no counting if it is complete', async (t) => {
   const { client, space: jobs } = await startHouse(t);
   await jobs.writeMany(Array.from({ length: 25 }, (_, at) => ['job', at]));
   const calls = consoleCalls(client, new Feed(client, false));
-  const counts = { ready: 25, claimed: 0, delayed: 0, dead: 0, handed: 0 };
+  const counts = { ready: 25, claimed: 0, waiting: 0, delayed: 0, dead: 0, handed: 0 };
   const second = await calls.tuples({ ...all, from: 10, max: 10 });
   t.like(second, { from: 10, counts });
   t.deepEqual(

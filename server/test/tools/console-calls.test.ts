@@ -49,9 +49,9 @@ test('the console and `tuplet job` say what a job waits for [5.32]', async (t) =
   await using _worker = jobs.worker(['pay', 7], async (_, claim) => {
     await claim.waitFor('parts', ['part', 7, m.int], { count: 3 });
   });
-  await jobs.read(['pay', 7], { states: ['delayed'], waitMs: 60_000 });
+  await jobs.read(['pay', 7], { states: ['waiting'], waitMs: 60_000 });
   const wait = 'step parts waits for 3 tuples that match part,7,?int';
-  t.like((await list({ state: 'delayed' })).shown, [{ wait }]);
+  t.like((await list({ state: 'waiting' })).shown, [{ wait }]);
   const story = await storyOf(client, jobs, id);
   t.true(typeof story === 'object' && story.text.includes(wait));
 });
@@ -62,9 +62,9 @@ test('the console and `tuplet job` say that a job waits in a transaction [15.10]
   await using _worker = jobs.worker(['pay', 7], async (_, claim) => {
     await claim.complete((tx) => tx.take(['part', m.int]));
   });
-  await jobs.read(['pay', 7], { states: ['delayed'], waitMs: 60_000 });
+  await jobs.read(['pay', 7], { states: ['waiting'], waitMs: 60_000 });
   const wait = 'a transaction waits until something that it has read changes';
-  t.like((await list({ state: 'delayed' })).shown, [{ wait }]);
+  t.like((await list({ state: 'waiting' })).shown, [{ wait }]);
   const story = await storyOf(client, jobs, id);
   t.true(typeof story === 'object' && story.text.includes(wait));
 });

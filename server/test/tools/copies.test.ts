@@ -11,7 +11,7 @@ import { startRealTimeNode } from '../example.ts';
 import { startSecured } from '../gateway/secured.ts';
 
 const hourMs = 3_600_000;
-const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
+const states = ['ready', 'claimed', 'delayed', 'waiting', 'dead'] as const;
 const trace = {
   traceparent: '00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01',
   tracestate: 'a=b',

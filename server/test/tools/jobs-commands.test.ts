@@ -28,7 +28,7 @@ test('`jobs` shows the tuples in each state, and which worker has them', async (
   const [states = '', claims = ''] = (await jobs(client, space, undefined)).text.split('\n\n');
   t.regex(
     states,
-    /^STATE +TUPLES +OLDEST\nready +1 +\d+[smhd]\nclaimed +1 +\d+[smhd]\ndelayed +0\n/,
+    /^STATE +TUPLES +OLDEST\nready +1 +\d+[smhd]\nclaimed +1 +\d+[smhd]\nwaiting +0\ndelayed +0\n/,
   );
   t.regex(claims, /^CLAIMED FOR .*\n\d+[smhd] +\S+:\d+ +1 +0 +job,1 +no disk left$/);
 });
@@ -41,7 +41,7 @@ test('JSON shows the template of a wait as text, and the tuples that it took as 
     await claim.waitFor('delivery', ['delivered']);
   });
   const waitsForDelivery = async () => {
-    const job = await space.read(['job'], { states: ['delayed'], waitMs: 60_000 });
+    const job = await space.read(['job'], { states: ['waiting'], waitMs: 60_000 });
     return job && metaOf(job)?.job?.wait?.name === 'delivery' ? job : undefined;
   };
   let job = await waitsForDelivery();

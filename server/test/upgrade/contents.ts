@@ -43,7 +43,7 @@ export async function fill(client: Client): Promise<void> {
     await claim.step('quote', () => 17);
     await claim.waitFor('approval', ['approval', t.string]);
   });
-  await jobs.read(['job', 'unapproved'], { states: ['delayed'], waitMs: hourMs });
+  await jobs.read(['job', 'unapproved'], { states: ['waiting'], waitMs: hourMs });
 }
 
 /** What clients see of the cluster: a line for each space, user, definition and tuple. */
@@ -53,7 +53,7 @@ export async function contentsOf(client: Client): Promise<string[]> {
     ...access.roles.map(({ name, admin, grants }) => text({ name, admin, grants })),
     ...access.users.map(({ name, roles, tokens }) => text({ name, roles, tokens })),
   ];
-  const states: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
+  const states: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'waiting', 'dead'];
   for (const { name, id, maxErrors, createdAt } of await client.admin.listSpaces()) {
     lines.push(text({ name, id, maxErrors, createdAt }));
     for (const definition of await client.space(name).definitions())

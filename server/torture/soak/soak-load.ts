@@ -64,7 +64,7 @@ export class SoakLoad {
     await this.#noteProblem(async () => {
       expect(await this.#audit(), this.orders, 'the sum of all payments');
       const passing = t.oneOf('order', 'approval', 'receipt', 'item', 'visit');
-      const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
+      const states = ['ready', 'claimed', 'delayed', 'waiting', 'dead'] as const;
       const left = await this.#space.count([passing, t.rest], { ...patiently, states });
       expect(left, 0, 'the number of remaining tuples');
     });

@@ -143,12 +143,12 @@ export async function statusOf(client: Client, space: Space, tuple: Tuple): Prom
       const name = (await clientsOf(client, [tuple])).get(job?.session ?? 0) || 'a worker';
       return `claimed by ${name} ${since(job?.claimedAt?.toMilliseconds() ?? 0)} ago`;
     }
+    case 'waiting':
     case 'delayed': {
       const left = ageText((job?.due?.toMilliseconds() ?? 0) - Date.now());
       if (job?.wait !== undefined) {
-        const { template } = job.wait;
-        const most = template === undefined ? '' : 'at most ';
-        return waitText(job.wait) + (job.due === undefined ? '' : `, for ${most}${left} more`);
+        const end = state === 'waiting' ? `, and times out in ${left}` : `, for ${left} more`;
+        return waitText(job.wait) + (job.due === undefined ? '' : end);
       }
       return reason === undefined
         ? `delayed for ${left} more`

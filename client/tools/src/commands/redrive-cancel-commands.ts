@@ -39,7 +39,7 @@ const retriedStates: readonly TupleState[] = ['dead', 'delayed'];
 export function addChangeCommands(program: Command): void {
   const redrive = 'retry dead tuples (dead letters), and those waiting for their next attempt';
   changeCommand(program, 'redrive', redrive)
-    .addOption(statesOption(retriedStates, 'both'))
+    .addOption(statesOption([...retriedStates, 'waiting'], 'dead and delayed'))
     .option('--delay <duration>', 'retry them after this time, such as 5m', parseDuration)
     .addHelpText(
       'after',
@@ -50,7 +50,7 @@ ${examples(
   "redrive 'thumbnail,...'",
   "redrive 'pay,...' --failed-with 'connection reset' --since today --dry-run",
   "redrive --limit 1 'thumbnail,...'       # only one of them",
-  "redrive 'order,...' --states delayed    # also restarts each waitFor",
+  "redrive 'order,...' --states waiting    # their handlers begin the waits again",
   "redrive --space mail '...'              # the whole space",
 )}`,
     );
@@ -65,8 +65,8 @@ ${examples(
     .addHelpText(
       'after',
       `
-Also deletes tuples that are delayed or dead, and those that workers have claimed. The workers are
-told to stop, and cannot write results. --failed-with and --since select only dead tuples, unless you add --states.
+Also deletes tuples that are delayed, waiting or dead, and those that workers have claimed. The workers
+are told to stop, and cannot write results. --failed-with and --since select only dead tuples, unless you add --states.
 ${examples(
   "cancel 'thumbnail,cat.png,...'",
   "cancel 'mail,ann@example.com,...' --dry-run",
@@ -136,15 +136,15 @@ async function planOf(
   const test = testOf({ reason: options.failedWith, from: options.since?.getTime() });
   const usual = failed ? retriedStates : test === undefined ? cancelledStates : (['dead'] as const);
   const { states = usual, limit = Number.POSITIVE_INFINITY, reason } = options;
-  // Such a redrive also reaches jobs that wait for tuples. The server cannot count these.
-  const hasWaits = failed && states.every((state) => state === 'delayed');
+  // Waiting jobs have not failed, so the server cannot select them together with those that have.
+  const hasWaits = failed && states.includes('waiting');
   const retry = defined({ retryInMs: options.delay });
   const told = defined({ reason });
   const find = async (most: number, among?: ReadonlySet<number>): Promise<Version[]> => {
     const found: Version[] = [];
     for await (const tuple of readAll(space, template, states, failed && !hasWaits)) {
-      const { id = 0, revision = 0, state = 'dead', failures, job } = metaOf(tuple) ?? {};
-      if (hasWaits && failures === 0 && job?.wait?.template === undefined) continue;
+      const { id = 0, revision = 0, state = 'dead', failures } = metaOf(tuple) ?? {};
+      if (hasWaits && failures === 0 && state !== 'waiting') continue;
       if (among?.has(id) === false || test?.(tuple) === false) continue;
       if (found.push({ id, revision, state }) === most) break;
     }

@@ -93,7 +93,7 @@ ${examples('space stats', 'space stats mail', "space stats -o json | jq 'select(
             formatSize(load.tupleBytes),
             usedQuota(load, settings.get(load.name)),
             load.oldestReadyMs === undefined ? '-' : formatAge(load.oldestReadyMs),
-            String(load.waiting),
+            String(load.waitingCalls),
           ],
         );
         return toldMissing(cluster, 'tuples');
@@ -285,8 +285,8 @@ function quotasText({ maxTuples, maxBytes, maxWriteRate }: SpaceDescription): st
 function usedQuota(load: SpaceLoad, space: SpaceQuotas = {}): string {
   const { maxTuples = 0, maxBytes = 0 } = space;
   if (maxTuples + maxBytes === 0) return '-';
-  const { ready, claimed, delayed, queued, dead, tupleBytes } = load;
-  const tuples = ready + claimed + delayed + queued + dead;
+  const { ready, claimed, waiting, delayed, queued, dead, tupleBytes } = load;
+  const tuples = ready + claimed + waiting + delayed + queued + dead;
   const share = Math.max(tuples / (maxTuples || Infinity), tupleBytes / (maxBytes || Infinity));
   return `${Math.floor(100 * share)}%`;
 }

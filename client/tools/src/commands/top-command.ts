@@ -193,7 +193,7 @@ export function showSample(
         String(load.ready),
         load.oldestReadyMs === undefined ? '-' : formatAge(load.oldestReadyMs),
       ],
-      ...[load.waiting, load.claimed, load.dead].map(String),
+      ...[load.waitingCalls, load.claimed, load.dead].map(String),
       ...[rateText(failures), rateText(reads), String(load.queued), String(load.delayed)],
     ];
   });

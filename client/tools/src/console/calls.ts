@@ -179,9 +179,7 @@ async function changeAll(
     action === 'redrive' ? state === 'dead' || state === 'delayed' : state !== 'handed',
   );
   if (wanted.length === 0 || max === 0) return 0;
-  // A redrive of only delayed jobs would also restart waits (semantics 5.34).
-  const restartsWaits = action === 'redrive' && !wanted.includes('dead');
-  if (test === undefined && max === undefined && !restartsWaits)
+  if (test === undefined && max === undefined)
     return action === 'redrive'
       ? space.jobs.redrive(template, { states: wanted })
       : space.cancel(template, { states: wanted, ...options });

@@ -43,6 +43,7 @@ const awaitedTagsMax = 20;
 const noTuples = {
   ready: 0,
   claimed: 0,
+  waiting: 0,
   delayed: 0,
   queued: 0,
   dead: 0,
@@ -104,6 +105,6 @@ function roleOf(
   return isAwaited || claimed > 0 ? 'job' : 'untaken';
 }
 
-export function tuplesOf({ ready, claimed, delayed, queued, dead, handed }: TagLoad): number {
-  return ready + claimed + delayed + queued + dead + handed;
+export function tuplesOf(load: TagLoad): number {
+  return countedStates.reduce((sum, state) => sum + load[state], 0);
 }

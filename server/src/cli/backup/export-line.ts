@@ -118,8 +118,6 @@ export function withJob(line: string, job: SnapshotJob | undefined): string {
     endingCause: stop?.cause,
     canEnd: job.canEnd,
     ...(job.restart && { replaced: true, state: 'delayed', delayEnd: timeOf(job.restart.dueMs) }),
-    // After an import, the handler begins the wait again.
-    ...(job.wait?.template && { state: undefined, delayEnd: undefined }),
     trace: trace && traceOf(trace),
   });
 }

@@ -219,12 +219,16 @@ function changeJobsOf(message: contract.ChangeJobsRequest, space: SpaceRef): Req
   const { states, wait } = message;
   const template = required(message.template, 'template');
   checkSize('template', template.length, [0, sweepTemplateBytesMax], 'bytes');
+  const change = jobChangeOf(message.change);
+  // Semantics 5.34: waiting jobs have not failed, so a retry must ask for them.
+  const usual: States =
+    change.kind === 'retry' ? ['delayed', 'dead'] : [...untakenStates, 'handed'];
   return {
     kind: 'change-jobs',
     space,
     template,
-    states: states.length === 0 ? [...untakenStates, 'handed'] : statesOf(states),
-    change: jobChangeOf(message.change),
+    states: states.length === 0 ? usual : statesOf(states),
+    change,
     waitMs: wait === null ? Infinity : durationMs(wait, 'wait', 1),
   };
 }
@@ -392,7 +396,7 @@ function copyOf(stored: contract.StoredTuple, field: string): RequestedTuple {
   const { tuple, state, deliveries, failures, writtenAt, leaseEnd, job, trace } = stored;
   const steps = job === null ? [] : copiedSteps(job, tuple?.length ?? 0, `${field}.job`);
   // A copy does not wait for tuples: its handler begins the wait again.
-  const due = job?.waitFor?.template ? null : (job?.due ?? null);
+  const due = state === TupleState.WAITING ? null : (job?.due ?? null);
   const isHeld = state === TupleState.CLAIMED || state === TupleState.HANDED;
   const original: Original = {
     id: stored.originalId || stored.tupleId,
@@ -581,6 +585,7 @@ const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
   [TupleState.HANDED, 'handed'],
   [TupleState.CLAIMED, 'claimed'],
   [TupleState.DELAYED, 'delayed'],
+  [TupleState.WAITING, 'waiting'],
   [TupleState.DEAD, 'dead'],
 ]);
 

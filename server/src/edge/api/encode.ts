@@ -172,6 +172,7 @@ const stateNumbers: Readonly<Record<StoredTuple['state'], TupleState>> = {
   handed: TupleState.HANDED,
   claimed: TupleState.CLAIMED,
   delayed: TupleState.DELAYED,
+  waiting: TupleState.WAITING,
   dead: TupleState.DEAD,
   prepared: TupleState.UNSPECIFIED,
 };

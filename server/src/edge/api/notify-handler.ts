@@ -377,7 +377,7 @@ function fitsMessage({ event: { tuple, old } }: NotifyEvent): boolean {
 }
 
 /** By default, a stream sends all tuples except those that another client has taken. */
-const presentStates: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
+const presentStates: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'waiting', 'dead'];
 
 /** The kinds of events in the contract. */
 const kindTo: { readonly [kind in NotifyKind]: EventKind } = {

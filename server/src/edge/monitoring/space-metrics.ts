@@ -17,7 +17,7 @@ import type { ContendedRecord, SpaceLoad, TagLoad } from '../../schema/gen/coord
 import type { SpaceQuotas } from '../../schema/gen/map.ts';
 import { type Metric, values } from './metric.ts';
 
-const states = ['ready', 'handed', 'claimed', 'delayed', 'queued', 'dead'] as const;
+const states = ['ready', 'handed', 'claimed', 'delayed', 'waiting', 'queued', 'dead'] as const;
 const eventKinds = Object.keys(loggedEventKinds) as readonly LoggedEventKind[];
 
 export interface SpaceSources {
@@ -48,7 +48,7 @@ interface Totals {
   bytes: number;
   /** How long the oldest ready tuple has been ready, in ms. 0 if there is none. */
   oldestReadyMs: number;
-  waiting: number;
+  waitingCalls: number;
   reads: number;
   conflicts: number;
   readonly contended: ContendedRecord[];
@@ -92,7 +92,7 @@ export class SpaceTotals {
         readers: new Map(),
         tags: [],
         oldestReadyMs: 0,
-        waiting: waitingNow.get(id) ?? 0,
+        waitingCalls: waitingNow.get(id) ?? 0,
         reads: readsNow.get(id) ?? 0,
         conflicts: 0,
         contended: [],
@@ -240,7 +240,7 @@ export function loadsOf(totals: ReadonlyMap<string, Readonly<Totals>>): SpaceLoa
   return [...totals].map(
     ([
       name,
-      { tuples, events: counts, bytes, oldestReadyMs, waiting, reads, tags, contended },
+      { tuples, events: counts, bytes, oldestReadyMs, waitingCalls, reads, tags, contended },
     ]) => ({
       name,
       contended: mostContended(contended),
@@ -248,7 +248,7 @@ export function loadsOf(totals: ReadonlyMap<string, Readonly<Totals>>): SpaceLoa
       ...tuples,
       tupleBytes: bytes,
       oldestReadyMs,
-      waiting,
+      waitingCalls,
       written: counts.written,
       taken: counts.taken + counts.claimed,
       read: reads,
@@ -295,7 +295,7 @@ export function spaceMetrics(totals: ReadonlyMap<string, Readonly<Totals>>): rea
     values(
       'tuplet_space_waiting_calls',
       'Number of calls from clients of this node that wait for a tuple.',
-      each(({ waiting }) => waiting),
+      each(({ waitingCalls }) => waitingCalls),
     ),
     values(
       'tuplet_space_reader_backlog_ratio',

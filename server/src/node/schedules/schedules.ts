@@ -49,7 +49,7 @@ const retryMs = 1_000;
 /** How many schedules of a space are handled at the same time. */
 const dueMax = 100;
 /** The states of tuples that still have to be done. */
-const live = ['ready', 'handed', 'claimed', 'delayed'] as const;
+const live = ['ready', 'handed', 'claimed', 'delayed', 'waiting'] as const;
 
 const any: MatcherSpec = { kind: 'any' };
 const schedules = encodeTemplate([{ matchers: [actual(tag)], rest: true }]);

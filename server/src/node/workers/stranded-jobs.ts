@@ -53,7 +53,7 @@ const tagBytesMax = 66;
 const advice = {
   worker:
     'Let a worker match it, for example with a union of templates, or replace or cancel it. If it is not a job, give it another tag.',
-  wait: 'A job keeps the template with which its wait began. Let the handler match the tuple, and then run `tuplet redrive TEMPLATE --states delayed` with the template of the jobs.',
+  wait: 'A job keeps the template with which its wait began. Let the handler match the tuple, and then run `tuplet redrive TEMPLATE --states waiting` with the template of the jobs.',
 };
 type Taker = keyof typeof advice;
 const any: MatcherSpec = { kind: 'any' };
@@ -73,7 +73,7 @@ export function watchForStrandedJobs(context: WorkerContext, hasWaited: () => bo
     const target = context.target();
     if (target !== undefined) {
       check(context, 'worker', target.template, warned);
-      // A search for delayed jobs can need another index, which other workers should not pay for.
+      // A search for waiting jobs can need another index, which other workers should not pay for.
       if (hasWaited()) checkWaits(context, warned);
       checkReaders(context, target, warned);
     }
@@ -84,7 +84,7 @@ export function watchForStrandedJobs(context: WorkerContext, hasWaited: () => bo
 
 function checkWaits(context: WorkerContext, warned: Set<string>): void {
   const { space, template } = context.options;
-  const search = { space, template, states: ['delayed'] as const };
+  const search = { space, template, states: ['waiting'] as const };
   context.ports.call({ ...sample, ...search }, (answer) => {
     for (const { job } of answer.kind === 'found' ? answer.tuples : [])
       if (job?.wait?.template) check(context, 'wait', templateOf(job.wait), warned);

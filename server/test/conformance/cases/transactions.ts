@@ -262,7 +262,7 @@ export const transactionFeatures: Features = {
         if (run.tuples[0]?.[1] === 1)
           await transact(run, takeSeat, 'claim.complete', { catch: true }).value();
       });
-      await f.expect([job], 'delayed');
+      await f.expect([job], 'waiting');
       await f.space.write(['job', 2]);
       await f.expect([job]);
       await f.space.write(seat);
@@ -306,7 +306,7 @@ export const transactionFeatures: Features = {
         else t.deepEqual(step.received('transaction'), []);
         return [done];
       });
-      await f.expect([job], 'delayed');
+      await f.expect([job], 'waiting');
       await f.space.writeMany([seat, seat]);
       await f.expect([seat, done]);
       f.expectRuns(worker, 'handler', 3);

@@ -55,7 +55,7 @@ export const workflowFeatures: Features = {
         t.deepEqual(await run.call('claim.waitFor', approval), ['approval', 1, 'yes']);
         return [done];
       });
-      await f.expect([job], 'delayed');
+      await f.expect([job], 'waiting');
       await f.space.write(['job', 2]);
       await f.expect([job]);
       await f.space.write(['approval', 1, 'yes']);

@@ -6,7 +6,16 @@ import { showSample } from '../top-command.ts';
 const name = 'orders-of-the-european-shops';
 const load: SpaceLoad = {
   ...{ name, ready: 18_240, claimed: 64, delayed: 0, queued: 0, dead: 2, handed: 0, tupleBytes: 9 },
-  ...{ oldestReadyMs: 5_000, waiting: 0, written: 0, taken: 0, read: 0, failed: 0, tags: [] },
+  ...{
+    oldestReadyMs: 5_000,
+    waiting: 0,
+    waitingCalls: 0,
+    written: 0,
+    taken: 0,
+    read: 0,
+    failed: 0,
+    tags: [],
+  },
   contended: [],
 };
 

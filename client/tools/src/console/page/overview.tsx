@@ -191,7 +191,11 @@ function Spaces({
                   count={load.ready}
                   link={linkTo('tuples', load.name, { state: 'ready' })}
                 />
-                <Count label="idle workers" count={load.waiting} link={linkTo('why', load.name)} />
+                <Count
+                  label="idle workers"
+                  count={load.waitingCalls}
+                  link={linkTo('why', load.name)}
+                />
                 {otherStates.map((state) => (
                   <Count
                     key={state}

@@ -12,6 +12,7 @@ import { call } from './server.ts';
 export const states: Readonly<Record<TupleState, string>> = {
   ready: 'can be taken, when the order and the limits of its tag allow it',
   claimed: 'a worker has it',
+  waiting: 'waits for tuples',
   delayed: 'becomes ready later',
   dead: 'has failed too often or for good',
   handed: 'taken, but not yet acknowledged',
@@ -106,6 +107,11 @@ export function Details({ tuple }: { readonly tuple: ShownTuple }): JSX.Element 
       {state === 'delayed' && (
         <span>
           ready <Time ms={dueMs} />{' '}
+        </span>
+      )}
+      {state === 'waiting' && dueMs !== undefined && (
+        <span>
+          times out <Time ms={dueMs} />{' '}
         </span>
       )}
       {failures !== '' && (
@@ -403,8 +409,8 @@ function loadText(name: keyof ConsoleCalls, sample: Sample, space: string | unde
   if (name === 'search' || name === 'ended') return '';
   const load = sample.spaces.find((each) => each.name === space);
   if (load === undefined) return '';
-  const { ready, claimed, delayed, dead, written, taken, failed, waiting } = load;
-  return String([ready, claimed, delayed, dead, written, taken, failed, waiting]);
+  const { ready, claimed, delayed, dead, written, taken, failed, waiting, waitingCalls } = load;
+  return String([ready, claimed, delayed, dead, written, taken, failed, waiting, waitingCalls]);
 }
 
 /** A number that grows some time after the text has changed. */

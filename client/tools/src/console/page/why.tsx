@@ -44,7 +44,7 @@ export function Why({
               <OtherSpaces
                 sample={sample}
                 space={space}
-                countIn={(load) => load.waiting}
+                countIn={(load) => load.waitingCalls}
                 linkTo={(name) => linkTo('why', name)}
               />
             </div>

@@ -11,7 +11,7 @@ import { callKey, type RouterId, type SpaceId, type TupleId } from '../../../bas
 import type { Answer, Sweep as SweepMessage } from '../../../schema/gen/coordination.ts';
 import type { Intent } from '../../../schema/gen/log.ts';
 import { namesTupleState } from '../../../schema/gen/results.ts';
-import { firstJobs, isSelectable, selectsWait } from '../../partition/jobs/cancel.ts';
+import { firstJobs, isSelectable } from '../../partition/jobs/cancel.ts';
 import { noRow, type Row, stateNumbers } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import {
@@ -105,7 +105,7 @@ export class Sweeps implements RowObserver {
     const filter = (row: Row): boolean =>
       message.change.kind !== 'retry' ||
       state.tuples.rows.failures(row) > 0 ||
-      selectsWait(state, row, message.selection);
+      state.tuples.rows.state(row) === 'waiting';
     const query = { space, template, states, filter, max: Number.POSITIVE_INFINITY };
     const search = new Search(state, allMatcher, query);
     const sweep: Sweep = {

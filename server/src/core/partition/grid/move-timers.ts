@@ -49,7 +49,7 @@ export function moveTimers(
   const isOlder = (row: Row): boolean => undoesOutage && rows.writtenAtMs(row) <= nowMs;
   // A deadline and `until` are dates. If a wait ended before them, its job would continue too early.
   const isDate = (row: Row, ms: number): boolean =>
-    rows.state(row) === 'delayed' &&
+    rows.isDelayedOrWaiting(row) &&
     (ms === deadlineOf(state, row) || ms === state.jobs.of(row).wait?.untilMs);
   rows.changeTimes('leases', (row, ms) =>
     !isChosen(row) || (ms > oldMs && isOlder(row)) ? ms : moved(ms),

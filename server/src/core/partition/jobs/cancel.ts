@@ -36,11 +36,6 @@ export function isSelectable(state: JobParts, row: Row, selection: JobSelection)
   return hasState && (rows.isHeld(row) || rows.leaseEndMs(row) > state.timestampMs);
 }
 
-/** Semantics 5.34: jobs that wait for tuples have not failed, so a retry must ask for delayed jobs alone. */
-export function selectsWait(state: JobParts, row: Row, { states }: JobSelection): boolean {
-  return states === 1 << stateNumbers.delayed && awaitsTuples(state, row);
-}
-
 /** The first of these jobs that one entry can compare with each alternative, and change. At least one. */
 export function firstJobs(
   state: JobParts,
@@ -77,7 +72,7 @@ export function changeJobs(
     if (change.kind === 'stop') stopJob(state, row, change.reason);
     else if (change.kind === 'retry' && canRevive(state, row))
       reviveJob(state, row, change.retryMs);
-    else if (change.kind === 'retry' && selectsWait(state, row, selection)) redriveWait(state, row);
+    else if (change.kind === 'retry' && awaitsTuples(state, row)) redriveWait(state, row);
     else if (change.kind === 'cancel' && state.tuples.rows.isPresent(row))
       cancelJob(state, row, change.reason);
     else return false;

@@ -4,7 +4,8 @@
  *
  *     write ─▶ delayed ───────▶ ready ─▶ claimed ─▶ gone
  *                 ▲               ▲         │
- *                 └── fail, wait ─┴─────────┴─▶ dead
+ *                 └─ fail, sleep ─┼─────────┼─▶ dead
+ *                              waiting ◀────┘
  *
  * A job that is stopped, late or exhausted is _ending_. It moves through the same states, but only a claim
  * that can end it gets it.
@@ -420,9 +421,10 @@ function retry(state: JobParts, row: Row, retryMs: number): void {
   else delayUntil(state, row, endOf(state.timestampMs, retryMs));
 }
 
-/** Delays a job, at most until its deadline. */
+/** Delays a job or lets it wait, at most until its deadline. */
 function delayUntil(state: JobParts, row: Row, dueMs: number): void {
-  state.tuples.setState(row, 'delayed', Math.min(dueMs, deadlineOf(state, row)));
+  const to = awaitsTuples(state, row) ? 'waiting' : 'delayed';
+  state.tuples.setState(row, to, Math.min(dueMs, deadlineOf(state, row)));
 }
 
 function withAttempt(job: Job, startedAtMs: TimestampMs, worker: string): Attempt[] {
@@ -686,7 +688,7 @@ function interruptJob(state: JobParts, row: Row, reason: string): void {
   noticeDeadline(state, row);
   beginEnding(state, row, 'stopped', reason);
   endWait(state, row);
-  if (state.tuples.rows.state(row) === 'delayed') endDelay(state, row);
+  if (state.tuples.rows.isDelayedOrWaiting(row)) endDelay(state, row);
 }
 
 /** Whether a worker must end a job before it is removed, because it has steps to undo. */

@@ -180,7 +180,9 @@ export class JobTable {
         'only a claimed tuple can have a claim',
       );
       assert((state === 'claimed') === this.#claimed.has(row), 'claims must be listed');
-      assert(job.wait === undefined || state === 'delayed', 'a job that waits must be delayed');
+      const awaitsTuples = Boolean(job.wait?.partitions.length);
+      assert((state === 'waiting') === awaitsTuples, 'a job is waiting while it waits for tuples');
+      assert(!job.wait || awaitsTuples || state === 'delayed', 'a job that sleeps must be delayed');
       if (session === 0) continue;
       claims += 1;
       assert(this.#claims.get(session)?.has(row) === true, 'a session must list its claims');

@@ -28,7 +28,7 @@ export interface TupleColumns {
   readonly failures: number;
   /** Infinity if the tuple never expires. */
   readonly leaseEndMs: number;
-  /** When a delay ends or a claim times out. Infinity if neither applies. */
+  /** When a delay ends, or a wait or a claim times out. Otherwise Infinity. */
   readonly dueMs: number;
   /** For a copy: the id of its first original (semantics 3.38). Otherwise 0 or undefined. */
   readonly originalId?: number;
@@ -97,6 +97,7 @@ export const tupleStates: readonly (TupleState | undefined)[] = [
   'delayed',
   'dead',
   'prepared',
+  'waiting',
 ];
 /** The stored number of each state. */
 export const stateNumbers: Readonly<Record<TupleState, number>> = {
@@ -106,13 +107,20 @@ export const stateNumbers: Readonly<Record<TupleState, number>> = {
   delayed: 4,
   dead: 5,
   prepared: 6,
+  waiting: 7,
 };
 /** The states of a tuple that no client has taken. */
-export const untakenStates: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
+export const untakenStates: readonly TupleState[] = [
+  'ready',
+  'claimed',
+  'delayed',
+  'waiting',
+  'dead',
+];
 /** One in 2^10 tuples is a boundary. */
 const boundaryShift = 22;
 const free = 0;
-const { ready, claimed, delayed, handed, prepared } = stateNumbers;
+const { ready, claimed, delayed, waiting, handed, prepared } = stateNumbers;
 const stateMask = 7;
 const failuresShift = 3;
 /** A tuple counts up to this many failures. */
@@ -245,6 +253,11 @@ export class TupleRows {
     return (this.#word(row, stateColumn) & stateMask) === claimed;
   }
 
+  isDelayedOrWaiting(row: Row): boolean {
+    const state = this.#word(row, stateColumn) & stateMask;
+    return state === delayed || state === waiting;
+  }
+
   /** How often the tuple was handed over and then returned. */
   deliveries(row: Row): number {
     return this.#word(row, stateColumn) >>> deliveriesShift;
@@ -294,7 +307,7 @@ export class TupleRows {
   }
 
   /**
-   * When a delay ends or a claim times out. Infinity if neither applies. For a ready tuple: since
+   * When a delay ends, or a wait or a claim times out. Otherwise Infinity. For a ready tuple: since
    * when it is ready again, or Infinity if it always was.
    */
   dueMs(row: Row): number {
@@ -307,12 +320,13 @@ export class TupleRows {
     return dueMs === Number.POSITIVE_INFINITY ? this.writtenAtMs(row) : dueMs;
   }
 
-  /** When the next of these ends: the lease, a delay or a claim. Infinity if none does. */
+  /** When the next of these ends: the lease, a delay, a wait or a claim. Infinity if none does. */
   deadlineMs(row: Row): number {
     const state = this.#word(row, stateColumn) & stateMask;
     if (state === handed) return Number.POSITIVE_INFINITY;
     if (state === claimed) return this.dueMs(row);
-    if (state === delayed) return Math.min(this.dueMs(row), this.leaseEndMs(row));
+    if (state === delayed || state === waiting)
+      return Math.min(this.dueMs(row), this.leaseEndMs(row));
     return this.leaseEndMs(row);
   }
 

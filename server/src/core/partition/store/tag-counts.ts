@@ -29,7 +29,15 @@ const offsets = new FieldOffsets();
 class Tag {
   /** The stored value. */
   readonly bytes: Uint8Array;
-  readonly counts = { ready: 0, handed: 0, claimed: 0, delayed: 0, dead: 0, prepared: 0 };
+  readonly counts = {
+    ready: 0,
+    handed: 0,
+    claimed: 0,
+    delayed: 0,
+    waiting: 0,
+    dead: 0,
+    prepared: 0,
+  };
   tuples = 0;
   tupleBytes = 0;
   /** The tuples that a leader has changed or read in a window of the partition's clock, and in the one before. */

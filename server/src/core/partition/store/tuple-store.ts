@@ -76,7 +76,7 @@ type Counts = Readonly<Record<TupleState, number>>;
 type MutableCounts = { -readonly [State in TupleState]: number };
 
 function noTuples(): MutableCounts {
-  return { ready: 0, handed: 0, claimed: 0, delayed: 0, dead: 0, prepared: 0 };
+  return { ready: 0, handed: 0, claimed: 0, delayed: 0, waiting: 0, dead: 0, prepared: 0 };
 }
 
 interface SpaceTuples {
@@ -102,8 +102,8 @@ const none: Counts = noTuples();
 
 /** Number of tuples in all states. */
 export function totalOf(counts: Counts): number {
-  const { ready, handed, claimed, delayed, dead, prepared } = counts;
-  return ready + handed + claimed + delayed + dead + prepared;
+  const { ready, handed, claimed, delayed, waiting, dead, prepared } = counts;
+  return ready + handed + claimed + delayed + waiting + dead + prepared;
 }
 
 /** What the slabs have of a tuple in a file: its address, then its stub. */

@@ -39,6 +39,7 @@ interface PartitionState {
   readonly handed: number;
   readonly claimed: number;
   readonly delayed: number;
+  readonly waiting: number;
   readonly dead: number;
   readonly waiters: number;
   readonly sessions: number;

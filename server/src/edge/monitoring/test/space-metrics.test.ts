@@ -35,7 +35,15 @@ function bench() {
     readySinceMs: () => partition * 1_000,
     tuples: {
       bytesIn: () => 10,
-      counts: () => ({ ready: 1, handed: 0, claimed: 0, delayed: 0, queued: 0, dead: 0 }),
+      counts: () => ({
+        ready: 1,
+        handed: 0,
+        claimed: 0,
+        delayed: 0,
+        waiting: 0,
+        queued: 0,
+        dead: 0,
+      }),
     },
   });
   const sources = {
@@ -59,8 +67,8 @@ function bench() {
 
 test('the values of a space are added up over its partitions, but not its quotas', async (t) => {
   const totals = new SpaceTotals(bench().sources).poll();
-  const { tuples, bytes, oldestReadyMs, waiting, reads } = totals.get('b') ?? {};
-  t.deepEqual([tuples?.ready, bytes, oldestReadyMs, waiting, reads], [2, 20, 8_000, 3, 7]);
+  const { tuples, bytes, oldestReadyMs, waitingCalls, reads } = totals.get('b') ?? {};
+  t.deepEqual([tuples?.ready, bytes, oldestReadyMs, waitingCalls, reads], [2, 20, 8_000, 3, 7]);
   const text = await metricsText(spaceMetrics(totals).map(collect));
   t.deepEqual(text.match(/^tuplet_space_reader.*$/gm), [
     'tuplet_space_reader_backlog_ratio{space="a",reader="billing"} 0.2',
@@ -99,7 +107,7 @@ test('the age of ready tuples does not include their delay', async (t) => {
   await jobs.write(['job', 1], { delayMs: 1_500 });
   await jobs.read(['job', 1], { waitMs: 60_000, states: ['ready'] });
   const { spaces } = await client.admin.describeCluster({ withSpaces: true });
-  t.like(spaces, { length: 1, 0: { name: 'default', ready: 1, delayed: 0, waiting: 0 } });
+  t.like(spaces, { length: 1, 0: { name: 'default', ready: 1, delayed: 0, waitingCalls: 0 } });
   const readyMs = performance.now() - beganMs - 1_500;
   t.true((spaces[0]?.oldestReadyMs ?? 1e9) < readyMs + 50, `${spaces[0]?.oldestReadyMs} ms`);
   await client.close();

@@ -1026,14 +1026,19 @@ export const rpcResponses: Makers<RpcResponse> = {
       })),
       spaces: some(prng, (its) => ({
         name: shortWord(its),
-        ...{ ready: orZero(its), claimed: orZero(its), delayed: orZero(its) },
+        ...{ ready: orZero(its), claimed: orZero(its), delayed: orZero(its), waiting: orZero(its) },
         ...{ queued: orZero(its), dead: orZero(its), handed: orZero(its) },
-        ...{ tupleBytes: orZero(its), oldestReadyMs: orZero(its), waiting: orZero(its) },
+        ...{ tupleBytes: orZero(its), oldestReadyMs: orZero(its), waitingCalls: orZero(its) },
         ...{ written: orZero(its), taken: orZero(its), read: orZero(its), failed: orZero(its) },
         contended: some(its, (each) => ({ record: shortWord(each), conflicts: orZero(each) })),
         tags: some(its, (each) => ({
           tag: new Uint8Array([orZero(each) % 256]),
-          ...{ ready: orZero(each), claimed: orZero(each), delayed: orZero(each) },
+          ...{
+            ready: orZero(each),
+            claimed: orZero(each),
+            delayed: orZero(each),
+            waiting: orZero(each),
+          },
           ...{ queued: orZero(each), dead: orZero(each), handed: orZero(each) },
           ...{ retrying: orZero(each), done: orZero(each), kept: orZero(each) },
           oldestReadyMs: orZero(each),

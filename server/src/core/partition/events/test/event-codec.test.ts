@@ -81,7 +81,7 @@ const columnsOf = fc.record({
   writtenAtMs: fc.nat({ max: 2 ** 48 - 1 }) as fc.Arbitrary<TimestampMs>,
   space: word as fc.Arbitrary<SpaceId>,
   slot: fc.nat({ max: 4_095 }) as fc.Arbitrary<Slot>,
-  state: fc.constantFrom<TupleState[]>('ready', 'handed', 'claimed', 'delayed', 'dead'),
+  state: fc.constantFrom<TupleState[]>('ready', 'handed', 'claimed', 'delayed', 'waiting', 'dead'),
   deliveries: fc.nat({ max: 2 ** 21 - 1 }),
   failures: fc.nat({ max: 255 }),
   dueMs: fc.constant(Number.POSITIVE_INFINITY),
