@@ -40,7 +40,7 @@ export type TupletErrorInfo = Pick<
   TupletError,
   'reason' | 'code' | 'definite' | 'retryable' | 'message' | 'cause'
 > & {
-  readonly [Name in 'field' | 'retryAfterMs' | 'operation' | 'condition']?:
+  readonly [Name in 'field' | 'retryAfterMs' | 'operation' | 'condition' | 'place']?:
     | TupletError[Name]
     | undefined;
 };
@@ -83,6 +83,8 @@ export class TupletError extends Error {
   declare readonly operation?: string;
   /** In a transaction: the template or tuple that you passed to the change that failed. */
   declare readonly condition?: unknown;
+  /** Only for MUST_WAIT, which the SDK handles: the transaction's place in a wait queue. */
+  declare readonly place?: Uint8Array;
 
   constructor(info: TupletErrorInfo) {
     super(shortMessage(info.message), info.cause === undefined ? undefined : { cause: info.cause });
@@ -94,6 +96,7 @@ export class TupletError extends Error {
     if (info.retryAfterMs !== undefined) this.retryAfterMs = info.retryAfterMs;
     if (info.operation !== undefined) this.operation = info.operation;
     if (info.condition !== undefined) this.condition = info.condition;
+    if (info.place !== undefined) this.place = info.place;
   }
 
   /** Returns a TupletError unchanged. Wraps any other error: it is a bug in this client. */

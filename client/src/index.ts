@@ -28,6 +28,7 @@ export type {
   ClaimOptions,
   FailOptions,
   Field,
+  IncrementOptions,
   ManyOptions,
   OrderOptions,
   PutOptions,

@@ -1,6 +1,7 @@
 /** The class Space, whose methods check their options and leave the work to other files. */
 
 import { decodeValue, type Float, manyMax } from '@tuplet/proto';
+import type { CommitResponse } from '@tuplet/proto/contract';
 import { required } from './calls/answer-fields.ts';
 import { callerOf, type Method, rejected, thrown } from './calls/caller.ts';
 import { SpaceCopies } from './calls/copies.ts';
@@ -18,6 +19,8 @@ import {
   claimChecks,
   countChecks,
   type Field,
+  type IncrementOptions,
+  incrementChecks,
   type ManyOptions,
   manyChecks,
   type OrderOptions,
@@ -73,7 +76,7 @@ import {
 import { cancel, isTemplate, SpaceJobs } from './jobs/change-jobs.ts';
 import { SpaceSchedules } from './jobs/schedules.ts';
 import { toDelete, toIncrement, toPut } from './transactions/changes.ts';
-import { transact } from './transactions/transact.ts';
+import { incrementInTurn, transact } from './transactions/transact.ts';
 import type { TransactionFunction, TransactOptions } from './transactions/transaction.ts';
 import {
   idOf,
@@ -562,26 +565,35 @@ export class Space {
    * an int, `delta` must be a whole number, and a sum beyond ±(2^53−1) is a bigint. If all matches stay claimed for 5 s,
    * rejects with TUPLE_BUSY.
    *
+   * With `wait` or `waitMs`, it waits for its turn in a wait queue. After `waitMs`, it resolves with undefined. If you
+   * abort it while it waits, it changes nothing.
+   *
    * ```ts
    * const left = await space.increment(['stock', 'tea', t.atLeast(1)], 2, -1); // undefined: sold out
+   * await space.increment(['stock', 'tea', t.atLeast(5)], 2, -5, { wait: true });
    * ```
    */
   increment(
     template: Template,
     field: Field,
     delta: number | bigint | Float = 1,
-    options?: CallOptions,
+    options?: IncrementOptions,
   ): Promise<number | bigint | undefined> {
-    return this.#calls.run(methods.increment, options, callChecks, () => {
-      const transaction = { changes: [toIncrement(template, field, delta)] };
-      return this.#calls
-        .send('commit', { transaction }, options, ({ result }) => {
-          const sum = required(result?.kind === 'sum' ? result.value : null, 'sum');
-          return fromStored(decodeValue(sum)) as number | bigint;
-        })
-        .catch((error) =>
-          error.reason === 'CONDITION_FAILED' ? undefined : Promise.reject(error),
-        );
+    return this.#calls.run(methods.increment, options, incrementChecks, () => {
+      const willWait = options?.wait === true || options?.waitMs !== undefined;
+      const change = toIncrement(template, field, delta, willWait);
+      const read = ({ result }: CommitResponse): number | bigint => {
+        const sum = required(result?.kind === 'sum' ? result.value : null, 'sum');
+        return fromStored(decodeValue(sum)) as number | bigint;
+      };
+      const sum = willWait
+        ? incrementInTurn(this.#calls, change, options, read)
+        : this.#calls.send('commit', { transaction: { changes: [change] } }, options, read);
+      return sum.catch((error) =>
+        error.reason === 'CONDITION_FAILED' || error.reason === 'TUPLE_MISSING'
+          ? undefined
+          : Promise.reject(error),
+      );
     });
   }
 

@@ -40,6 +40,15 @@ export interface WaitOptions extends CallOptions {
 }
 export const waitChecks: Checks<WaitOptions> = { ...callChecks, waitMs: checkedMs };
 
+/** Options of `Space.increment`. */
+export interface IncrementOptions extends CallOptions {
+  /** True to wait until a tuple matches and earlier waiters are served. Default: false. */
+  readonly wait?: boolean;
+  /** Like `wait`, but for at most this many ms. */
+  readonly waitMs?: number;
+}
+export const incrementChecks: Checks<IncrementOptions> = { ...waitChecks, wait: checkFlag };
+
 /** The number of each state in the contract. */
 export const stateNumbers = {
   ready: 1,

@@ -84,16 +84,17 @@ export class SpaceCalls {
     throw errorFor('REQUEST_INVALID', message);
   }
 
-  /** Commits a transaction. One without changes only confirms its reads, or waits for a conflict. */
-  commit(
-    transaction: TransactionInit,
-    options?: CallOptions,
-    waitMs = 0,
-  ): Promise<CommitResponse | undefined> {
+  /** Commits a transaction. One without changes only confirms its reads. */
+  commit(transaction: TransactionInit, options?: CallOptions): Promise<CommitResponse | undefined> {
     if (!transaction.changes?.length && !transaction.checks?.length)
       return Promise.resolve(undefined);
-    const request = { transaction, awaitConflict: waitMs > 0 };
-    return this.send('commit', request, options, (response) => response, waitMs);
+    return this.send('commit', { transaction }, options, (response) => response);
+  }
+
+  /** Rejects with CONFLICT when a transaction must run again. Resolves if it has waited in vain. */
+  awaitConflict(transaction: TransactionInit, options: CallOptions, waitMs: number): Promise<void> {
+    const request = { transaction, awaitConflict: waitMs > 0 || transaction.place !== undefined };
+    return this.send('commit', request, options, () => undefined, waitMs);
   }
 
   /** Sends a call that waits for up to `waitMs`. Throws EncodeError. */

@@ -37,7 +37,7 @@ import { TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { toComplete, toWrites } from '../transactions/changes.ts';
 import { type Committer, transact } from '../transactions/transact.ts';
-import { type Ending, metaOf, type Step, valuesOf } from '../tuples/answers.ts';
+import { type Ending, metaOf, placeOf, type Step, valuesOf } from '../tuples/answers.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
 import { fromStored, type Value } from '../tuples/value.ts';
 import type { Claim, SleepOptions, WaitForOptions } from './claim.ts';
@@ -85,6 +85,8 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   readonly #calls: SpaceCalls;
   readonly #link: ClaimLink;
   #isSettled = false;
+  /** The job's turn in a wait queue. The first commit uses it up. */
+  #place: Uint8Array | undefined;
   #interruption: Failure | TupletError | undefined;
   // Most claims need none of these, so they are created when they are first used.
   #controller: AbortController | undefined;
@@ -100,6 +102,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     this.crashes = job?.crashes ?? 0;
     this.reasons = job?.reasons ?? noReasons;
     this.ending = job?.ending;
+    this.#place = placeOf(tuple);
     this.#calls = calls;
     this.#link = link;
   }
@@ -237,7 +240,8 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       }
     };
     const wait = this.#waitWithoutWorker(methods.transact, 1);
-    await transact(this.#calls, run, {}, { commit, wait, firstChange: 1 });
+    await transact(this.#calls, run, {}, { commit, wait, firstChange: 1, place: this.#place });
+    this.#place = undefined;
     return result && fromStored(decodeValue(result));
   }
 
@@ -245,11 +249,11 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   #waitWithoutWorker(method: Method, ownSteps: number): Committer['wait'] {
     const { worker } = this.#link;
     if (worker === undefined) return undefined;
-    return async (checks) => {
+    return async (wait) => {
       this.#checkAlone();
       if (!this.#ownSteps.canWait(ownSteps))
         throw cannotWait('another step runs; await one after the other');
-      return await this.#leave(worker, method, () => ({ checks }));
+      return await this.#leave(worker, method, () => wait);
     };
   }
 
@@ -369,7 +373,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       checkOptions(options, writeManyChecks);
       checkTuples('results', tuples);
       if (tuples.length > tuplesMax) throw tooLarge(tuples.length, tuplesMax, 'results');
-      return this.#complete({ changes: toWrites(tuples, options) }, options);
+      return this.#complete({ changes: toWrites(tuples, options), place: this.#place }, options);
     });
   }
 
@@ -381,7 +385,8 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     try {
       checkOptions(options, callChecks);
       this.#checkOpen();
-      this.completion = transact(this.#calls, run, options, { commit, wait, firstChange: 1 });
+      const committer = { commit, wait, firstChange: 1, place: this.#place };
+      this.completion = transact(this.#calls, run, options, committer);
       return await this.completion;
     } catch (error) {
       return await failedIn(methods.complete, error);

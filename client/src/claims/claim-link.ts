@@ -35,6 +35,7 @@ export function leavesClaim({ reason }: TupletError): boolean {
   return (
     reason === 'CONFLICT' ||
     reason === 'CONDITION_FAILED' ||
+    reason === 'MUST_WAIT' ||
     reason === 'KEY_EXISTS' ||
     reason === 'TUPLE_BUSY'
   );

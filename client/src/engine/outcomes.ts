@@ -21,6 +21,7 @@ const failureGapMsMax = 60_000;
 const storedReasons: ReadonlySet<string> = new Set([
   'CONFLICT',
   'CONDITION_FAILED',
+  'MUST_WAIT',
   'KEY_EXISTS',
   'ROUTE_CHANGES',
   'FIELD_MISMATCH',

@@ -37,6 +37,7 @@ export function errorOf(failure: ReceivedFailure): TupletError {
   if (reason === 'UNKNOWN_FIELD' || reason === 'ENUM_UNKNOWN') return olderServer(message);
   const code = codeOf(failure.code);
   const info = reason === undefined ? infoOfCode(code) : errorRow(reason);
+  const place = metadata.get('place');
   return new TupletError({
     reason: reasonText === '' ? code : (reasonText as Reason),
     code,
@@ -45,6 +46,7 @@ export function errorOf(failure: ReceivedFailure): TupletError {
     retryable: info.retryable,
     field: metadata.get('field'),
     retryAfterMs,
+    place: place === undefined ? undefined : Buffer.from(place, 'base64'),
   });
 }
 

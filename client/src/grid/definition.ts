@@ -61,6 +61,11 @@ export interface Definition {
    * can then overtake a few others.
    */
   readonly split?: boolean;
+  /**
+   * False lets no waiter pass an earlier one that asks for more than there is, so large requests cannot starve. It
+   * implies `split: false`. By default, a request that does not fit is passed.
+   */
+  readonly overtake?: boolean;
   /** Only a higher version replaces a definition. Default: 1. */
   readonly version?: number;
 }
@@ -108,6 +113,7 @@ const definitionChecks: Checks<Definition> = {
   rate: (name, limits: Limits<string>) =>
     checkOptions(limits, { total: checkRate, perKey: checkRate }, name),
   split: checkFlag,
+  overtake: checkFlag,
   version: checkPositive,
 };
 
@@ -135,7 +141,7 @@ function warnOfNewer(space: string, { tags, ...kept }: TagDefinition): void {
 
 function toDefinitionMessage(
   tags: Writable | readonly Writable[],
-  { key = [], weights = {}, priority = '', rate, split, ...others }: Definition,
+  { key = [], weights = {}, priority = '', rate, split, overtake, ...others }: Definition,
   fields: readonly FieldDefinition[] = [],
 ): contract.DefinitionInit {
   return {
@@ -150,6 +156,7 @@ function toDefinitionMessage(
     priorityField: String(priority),
     rate: { total: toRate(rate?.total), perKey: toRate(rate?.perKey) },
     forbidsSplit: split === false,
+    forbidsOvertaking: overtake === false,
   };
 }
 
@@ -167,6 +174,7 @@ export function toTagDefinition(message: contract.Definition): TagDefinition {
     concurrency,
     rate,
     forbidsSplit,
+    forbidsOvertaking,
     version,
     ...flags
   } = message;
@@ -186,7 +194,7 @@ export function toTagDefinition(message: contract.Definition): TagDefinition {
   return {
     tags: tags.map((tag) => fromStored(decodeValue(tag))),
     ...withoutUnset(options),
-    ...(forbidsSplit && { split: false }),
+    ...(forbidsOvertaking ? { overtake: false } : forbidsSplit && { split: false }),
     version,
   };
 }

@@ -40,13 +40,14 @@ export function toIncrement(
   template: unknown,
   field: Field,
   delta: number | bigint | Float,
+  willWait = false,
 ): ChangeInit {
   checkField('field', field);
   const prepared = prepare(template);
   const fieldIndex = Number(prepared.pathOf(field));
   if (String(field).includes('.'))
     rejectOption('field', field, 'a whole field, not a path into a record');
-  const value = { template: prepared.encode(), fieldIndex, delta: encodeValue(delta) };
+  const value = { template: prepared.encode(), fieldIndex, delta: encodeValue(delta), willWait };
   return { kind: { kind: 'increment', value } };
 }
 

@@ -7,8 +7,10 @@ import {
   type Checks,
   checkedCount,
   checkField,
+  checkFlag,
   checkOptions,
   type Field,
+  type IncrementOptions,
   type ManyOptions,
   manyChecks,
   type OrderOptions,
@@ -50,16 +52,25 @@ export interface CompletedClaim extends ClaimKey {
   completedElsewhere(): void;
 }
 
-/** Why a run is discarded before its function has ended. `waitsFor` is the template of a take. */
-export type Interruption =
-  | { readonly kind: 'conflict'; readonly error: TupletError }
-  | { readonly kind: 'waits'; readonly waitsFor?: unknown };
+/** Why a run is discarded. */
+export type Interruption = { readonly kind: 'conflict'; readonly error: TupletError } | Waiting;
+
+/** The run cannot continue yet. */
+export interface Waiting {
+  readonly kind: 'waits';
+  /** The template that lacks a match. Undefined for `retry`. */
+  readonly waitsFor?: unknown;
+  /** Its place in a wait queue. Without one, it waits until one of its checks fails. */
+  readonly place?: Uint8Array | undefined;
+}
 
 /** What a run needs from its transaction. */
-interface RunOwner {
+export interface RunOwner {
   readonly calls: SpaceCalls;
   readonly id: number;
   readonly conflicts: number;
+  /** The latest place of the transaction in a wait queue. */
+  readonly place: Uint8Array | undefined;
   /** The options of the next request. */
   options(): CallOptions;
   interrupt(why: Interruption): void;
@@ -70,6 +81,7 @@ const takenMax = 10_000;
 
 const readManyChecks = { ...orderChecks, limit: manyChecks.limit };
 const takeManyChecks = { ...orderChecks, ...manyChecks };
+const incrementChecks = { wait: checkFlag };
 const transactOptions = Object.keys(waitChecks);
 
 export class TransactionRun implements Record<keyof Transaction, unknown> {
@@ -107,8 +119,7 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   read(template: unknown, options?: OrderOptions): Promise<unknown> {
     return this.#read(methods.read, async () => {
       checkOwnOptions(options, orderChecks);
-      const [tuple] = await this.#find(template, { ...options, limit: 1 });
-      return tuple ?? this.#interrupt({ kind: 'waits', waitsFor: template });
+      return (await this.#find(template, { ...options, limit: 1, min: 1 }))[0];
     });
   }
 
@@ -196,14 +207,21 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     return tuples;
   }
 
+  /** With a `min` above 0, the run waits unless it finds something. */
   async #find(template: unknown, options?: FindOptions, take = false): Promise<unknown[]> {
+    const { min = 0 } = options ?? {};
     const prepared = prepare(template);
     const request = {
       template: prepared.encode(),
       limit: options?.limit ?? allMatches,
       order: toOrder(prepared, options),
+      min,
+      willWait: min > 0,
     };
-    const { found, check } = await this.#send('read', { ...request, forTake: take });
+    const { found, check, place } = await this.#send('read', { ...request, forTake: take });
+    if (place.length > 0) return this.#interrupt({ kind: 'waits', waitsFor: template, place });
+    if (min > 0 && found.length === 0)
+      return this.#interrupt({ kind: 'waits', waitsFor: template });
     if (take && found.length > 0) this.changes.push({ kind: { kind: 'take', value: check } });
     const tuples = found.map((stored) => tupleOf(stored, this.#owner.calls.converter(prepared)));
     if (!take) this.lostEdits.onRead(tuples);
@@ -216,14 +234,14 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     // An answer can end early, because of its size or a preferred alternative.
     for (;;) {
       const left = limit === undefined ? manyMax : limit - tuples.length;
-      const taking = this.#find(template, { ...options, limit: left }, true);
+      const lacking = Math.max(0, min - tuples.length);
+      const taking = this.#find(template, { ...options, limit: left, min: lacking }, true);
       this.#lastTake = Promise.allSettled([this.#lastTake, taking]);
       const found = await taking;
       const isEnough = tuples.push(...found) >= min;
       if (tuples.length > takenMax)
         throw errorFor('REQUEST_TOO_LARGE', `more than ${takenMax} tuples match; pass a limit`);
       if (isEnough && (limit !== undefined || found.length === 0)) return tuples;
-      if (found.length === 0) return this.#interrupt({ kind: 'waits', waitsFor: template });
     }
   }
 
@@ -242,12 +260,12 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   async #send<Name extends ReadName>(name: Name, fields: Requests[Name]): Promise<Responses[Name]> {
     if (this.#lastTake !== undefined) await this.#lastTake;
     if (!this.isOpen) return never();
-    const { calls, id, conflicts } = this.#owner;
-    const transaction: TransactionInit = { id, conflicts, changes: [...this.changes] };
+    const { calls, id, conflicts, place } = this.#owner;
+    const transaction: TransactionInit = { id, conflicts, place, changes: [...this.changes] };
     const request = { ...fields, transaction };
     const response = await calls.send(name, request, this.#owner.options(), (each) => each);
     if (!this.isOpen) return never();
-    this.checks.push(response.check);
+    if (response.check.length > 0) this.checks.push(response.check);
     return response;
   }
 
@@ -282,9 +300,14 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     this.#change(methods.delete, undefined, {}, () => this.#add(toDelete(tag, key)));
   }
 
-  increment(template: unknown, field: Field, delta: number | bigint | Float = 1): void {
-    this.#change(methods.increment, undefined, {}, () =>
-      this.#add(toIncrement(template, field, delta), template),
+  increment(
+    template: unknown,
+    field: Field,
+    delta: number | bigint | Float = 1,
+    options?: Pick<IncrementOptions, 'wait'>,
+  ): void {
+    this.#change(methods.increment, options, incrementChecks, () =>
+      this.#add(toIncrement(template, field, delta, options?.wait), template),
     );
   }
 

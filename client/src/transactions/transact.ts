@@ -1,11 +1,11 @@
 /** Runs the function of a transaction until it commits. */
-import type { ChangeInit, TransactionInit } from '@tuplet/proto/contract';
+import type { ChangeInit, CommitResponse, TransactionInit, WaitInit } from '@tuplet/proto/contract';
 import { rejectOption, shown, timeoutOf } from '../calls/options.ts';
 import { openTransaction, type SpaceCalls } from '../calls/space-calls.ts';
 import { timedOut } from '../engine/reasons.ts';
 import { errorFor, TupletError } from '../error.ts';
 import { Matcher, Rest, Union } from '../tuples/matched.ts';
-import { type Interruption, TransactionRun } from './run.ts';
+import { type Interruption, type RunOwner, TransactionRun, type Waiting } from './run.ts';
 import type { TransactOptions } from './transaction.ts';
 
 /** The random part of an id decides between transactions that begin in the same millisecond. */
@@ -17,14 +17,23 @@ export interface Committer {
   commit(transaction: TransactionInit, result: unknown, options: TransactOptions): Promise<unknown>;
   /** The position of the run's first change in that commit. */
   readonly firstChange: number;
-  /** Waits until a check fails. By default, the transaction waits in this process. */
-  readonly wait?: ((checks: readonly Uint8Array[]) => Promise<never>) | undefined;
+  /** Waits until its turn comes or a check fails. By default, the transaction waits in this process. */
+  readonly wait?: ((wait: Pick<WaitInit, 'checks' | 'place'>) => Promise<never>) | undefined;
+  /** The place in a wait queue that the transaction starts with. */
+  readonly place?: Uint8Array | undefined;
 }
 
-type Outcome =
-  | Interruption
+/** How the function has ended. */
+type End =
   | { readonly kind: 'returned'; readonly result: unknown }
   | { readonly kind: 'threw'; readonly error: unknown };
+
+/** What all runs of a transaction share. */
+interface Shared {
+  readonly calls: SpaceCalls;
+  readonly time: TimeLimits;
+  readonly committer: Committer;
+}
 
 /** Resolves with what the last run has returned. */
 export async function transact(
@@ -36,20 +45,41 @@ export async function transact(
   if (typeof body !== 'function') rejectOption('the transaction', body, 'a function');
   const id = Date.now() * idsPerMs + Math.floor(Math.random() * idsPerMs);
   const time = new TimeLimits(options);
+  const shared = { calls, time, committer };
+  let { place } = committer;
   for (let conflicts = 0; ; ) {
-    const { run, outcome } = await runOnce(body as never, { calls, id, conflicts, time });
-    const transaction = { id, conflicts, checks: run.checks, changes: run.changes };
-    const conflict =
-      outcome.kind === 'conflict'
-        ? outcome.error
-        : await conflictOf(finish({ calls, time, committer }, run, outcome, transaction));
-    if (conflict === undefined) {
-      if (outcome.kind === 'threw') throw outcome.error;
-      return outcome.kind === 'returned' ? outcome.result : undefined;
+    const { run, outcome } = await runOnce(body as never, { calls, id, conflicts, place, time });
+    const reads = { id, conflicts, place, checks: run.checks };
+    let why: Interruption;
+    if (outcome.kind === 'conflict' || outcome.kind === 'waits') why = outcome;
+    else {
+      const rejection = await finish(shared, run, outcome, reads).catch(toInterruption);
+      if (rejection !== undefined) why = rejection;
+      else if (outcome.kind === 'threw') throw outcome.error;
+      else return outcome.result;
     }
-    conflicts = outcome.kind === 'waits' && time.canWait ? 0 : conflicts + 1;
+    // The conflict that ends a wait does not count, even if the time to wait is over by then.
+    conflicts = why.kind === 'waits' && time.canWait ? 0 : conflicts + 1;
+    if (why.kind === 'waits') place = why.place ?? place;
+    const conflict = why.kind === 'waits' ? await awaitConflict(shared, reads, why) : why.error;
     if (conflicts > 0 && time.isOver) throw keepsConflicting(conflicts, conflict);
   }
+}
+
+/** Commits one increment that waits for its turn, and resolves with what `read` makes of the answer. */
+export async function incrementInTurn<Result>(
+  calls: SpaceCalls,
+  increment: ChangeInit,
+  options: TransactOptions | undefined,
+  read: (response: CommitResponse) => Result,
+): Promise<Result | undefined> {
+  let result: Result | undefined;
+  const commit: Committer['commit'] = async (transaction, _, left) => {
+    result = await calls.send('commit', { transaction }, left, read);
+  };
+  const body = (run: TransactionRun): unknown => run.changes.push(increment);
+  await transact(calls, body, options, { commit, firstChange: 0 });
+  return result;
 }
 
 function committerOf(calls: SpaceCalls): Committer {
@@ -61,10 +91,10 @@ function committerOf(calls: SpaceCalls): Committer {
 
 function runOnce(
   body: (tx: TransactionRun) => unknown,
-  { time, ...owner }: { calls: SpaceCalls; id: number; conflicts: number; time: TimeLimits },
-): Promise<{ readonly run: TransactionRun; readonly outcome: Outcome }> {
+  { time, ...owner }: Omit<RunOwner, 'options' | 'interrupt'> & { time: TimeLimits },
+): Promise<{ readonly run: TransactionRun; readonly outcome: End | Interruption }> {
   return new Promise((resolve) => {
-    const end = (outcome: Outcome): void => {
+    const end = (outcome: End | Interruption): void => {
       run.isOpen = false;
       resolve({ run, outcome });
     };
@@ -83,41 +113,48 @@ function runOnce(
   });
 }
 
-/** Commits a run, waits for it, or confirms that its error is not the result of inconsistent reads. */
+/** Commits a run, or confirms that its error is not the result of inconsistent reads. */
 async function finish(
-  { calls, time, committer }: { calls: SpaceCalls; time: TimeLimits; committer: Committer },
+  { calls, time, committer }: Shared,
   run: TransactionRun,
-  outcome: Exclude<Outcome, { readonly kind: 'conflict' }>,
-  transaction: TransactionInit,
-): Promise<void> {
-  const reads = { ...transaction, changes: [] };
-  switch (outcome.kind) {
-    case 'threw':
-      await calls.commit(reads, time.options());
-      return;
-    case 'waits':
-      await committer.wait?.(run.checks);
-      await time.wait((options) => calls.commit(reads, options, options.waitMs));
-      throw stillWaits(outcome.waitsFor, time.waitMs);
-    default: {
-      const commit = committer.commit(transaction, outcome.result, time.options());
-      // A worker's commit can wait for room indefinitely, so that time does not count.
-      await (committer.wait ? time.excluding(commit) : commit).catch((error) => {
-        throw withCondition(error, run.changes, committer.firstChange, run.conditions);
-      });
-      for (const claim of run.claims) claim.completedElsewhere();
-      run.lostEdits.warn();
-    }
+  end: End,
+  reads: TransactionInit,
+): Promise<undefined> {
+  if (end.kind === 'threw') {
+    await calls.commit(reads, time.options());
+    return;
   }
+  const commit = committer.commit({ ...reads, changes: run.changes }, end.result, time.options());
+  // A worker's commit can wait for room indefinitely, so that time does not count.
+  await (committer.wait ? time.excluding(commit) : commit).catch((error) => {
+    throw withCondition(error, run.changes, committer.firstChange, run.conditions);
+  });
+  for (const claim of run.claims) claim.completedElsewhere();
+  run.lostEdits.warn();
 }
 
-/** Resolves with the error CONFLICT instead of rejecting with it. */
-function conflictOf(call: Promise<void>): Promise<TupletError | undefined> {
-  return call.then(
-    () => undefined,
-    (error) =>
-      error instanceof TupletError && error.reason === 'CONFLICT' ? error : Promise.reject(error),
-  );
+/** Throws the error of a commit, unless the function must run again. */
+function toInterruption(error: unknown): Interruption {
+  if (!(error instanceof TupletError)) throw error;
+  if (error.reason === 'CONFLICT') return { kind: 'conflict', error };
+  if (error.reason !== 'MUST_WAIT') throw error;
+  return { kind: 'waits', waitsFor: error.condition, place: error.place };
+}
+
+/** Resolves with the CONFLICT that ends the wait. An older place is not sent: the run no longer waits for that. */
+async function awaitConflict(
+  { calls, time, committer }: Shared,
+  reads: TransactionInit,
+  { waitsFor, place }: Waiting,
+): Promise<TupletError> {
+  try {
+    await committer.wait?.({ checks: reads.checks, place });
+    await time.wait((options, waitMs) => calls.awaitConflict({ ...reads, place }, options, waitMs));
+  } catch (error) {
+    if (error instanceof TupletError && error.reason === 'CONFLICT') return error;
+    throw error;
+  }
+  throw stillWaits(waitsFor, time.waitMs);
 }
 
 /** Adds to the error of a change the argument that the program has passed for it. */
@@ -170,11 +207,11 @@ class TimeLimits {
     return { timeoutMs, ...(signal && { signal }) };
   }
 
-  async wait(call: (options: TransactOptions) => Promise<unknown>): Promise<void> {
+  async wait(call: (options: TransactOptions, waitMs: number) => Promise<unknown>): Promise<void> {
     const waitMs = Math.max(0, this.#waitEndMs - performance.now());
-    if (this.#options.timeoutMs !== undefined) await call({ ...this.options(), waitMs });
+    if (this.#options.timeoutMs !== undefined) await call(this.options(), waitMs);
     else
-      await call({ ...this.#options, waitMs }).finally(() => {
+      await call(this.#options, waitMs).finally(() => {
         if (waitMs > 0) this.#endMs = performance.now() + timeoutOf(undefined);
       });
   }
@@ -209,7 +246,7 @@ function stillWaits(template: unknown, waitMs: number): TupletError {
   const what =
     template === undefined
       ? 'nothing that it has read has changed'
-      : `too few tuples are available for ${outline(template)}: they are missing, claimed, delayed or waiting, or the order or a limit of their definition holds them back`;
+      : `too few tuples are available for ${outline(template)}: they are missing, claimed, delayed, waiting or reserved, or the order or a limit of their definition holds them back`;
   const message = `the transaction has waited for ${waitMs} ms, but ${what}`;
   return errorFor('TUPLE_MISSING', message, { condition: template });
 }

@@ -3,6 +3,7 @@ import type { Float } from '@tuplet/proto';
 import type {
   CallOptions,
   Field,
+  IncrementOptions,
   ManyOptions,
   OrderOptions,
   PutOptions,
@@ -18,7 +19,7 @@ import type { Value, Writable } from '../tuples/value.ts';
 /** Options of `Space.transact`. */
 export interface TransactOptions extends CallOptions {
   /**
-   * How long the transaction can wait in `read`, `take` and `retry`, in ms. It then changes nothing, and rejects with
+   * How long the transaction can wait for tuples and in `retry`, in ms. It then changes nothing, and rejects with
    * TUPLE_MISSING. Default: no limit.
    */
   readonly waitMs?: number;
@@ -46,7 +47,11 @@ export interface Transaction {
     keys: readonly Writable[],
   ): Promise<(WithTag<Tag> | undefined)[]>;
 
-  /** Returns a matching tuple. If there is none, waits like `retry`. */
+  /**
+   * Returns a matching tuple. If there is none, or earlier waiters get it, discards this run and waits in a wait queue.
+   * The function runs again when its turn comes, or when something changes that it has read without waiting. In a
+   * worker, the job waits without its worker, and its handler later runs again from the start.
+   */
   read<const From extends Template>(
     template: From,
     options?: OrderOptions,
@@ -76,7 +81,7 @@ export interface Transaction {
   /** See `Space.max`. */
   max(template: Template, field: Field): Promise<Value | undefined>;
 
-  /** Returns a matching tuple, and removes it at the commit. If there is none, waits like `retry`. */
+  /** Returns a matching tuple, and removes it at the commit. If there is none, waits for its turn like `read`. */
   take<const From extends Template>(
     template: From,
     options?: OrderOptions,
@@ -90,7 +95,7 @@ export interface Transaction {
 
   /**
    * Takes all matches, or rejects with REQUEST_TOO_LARGE if there are more than 10,000. With `limit`, takes up to that
-   * many, and can return fewer although more match. With `min`, waits like `retry` until there are that many.
+   * many, and can return fewer although more match. With `min`, waits like `read` until it gets that many at once.
    */
   takeMany<const From extends Template>(
     template: From,
@@ -99,7 +104,8 @@ export interface Transaction {
 
   /**
    * Discards this run, and runs the function again when something that it has read changes. The promise never
-   * resolves. In a worker, the job waits without its worker, and its handler later runs again from the start.
+   * resolves. A job waits without its worker, as in `read`. But there is no wait queue: a change wakes all such
+   * transactions, so prefer `read`, `take` or `increment` if many compete.
    *
    * ```ts
    * if ((await tx.count(['task', batch, t.rest])) > 0) await tx.retry();
@@ -127,13 +133,18 @@ export interface Transaction {
 
   /**
    * Adds `delta` to a field of a matching tuple. It reads nothing, so it causes no conflict. If no tuple matches at
-   * the commit, the transaction rejects with CONDITION_FAILED.
+   * the commit, the transaction rejects with CONDITION_FAILED. With `wait`, it waits for its turn instead, like `read`.
    *
    * ```ts
-   * tx.increment(Stock.where({ item, left: t.atLeast(1) }), 'left', -1);
+   * tx.increment(Stock.where({ item, left: t.atLeast(1) }), 'left', -1, { wait: true });
    * ```
    */
-  increment(template: Template, field: Field, delta?: number | bigint | Float): void;
+  increment(
+    template: Template,
+    field: Field,
+    delta?: number | bigint | Float,
+    options?: Pick<IncrementOptions, 'wait'>,
+  ): void;
 
   /**
    * Completes a claim at the commit, for example the claim of a resource that was reserved for slow work. The

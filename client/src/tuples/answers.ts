@@ -85,7 +85,7 @@ export interface Job {
   readonly begunSteps: readonly string[];
   /** Set if the work must not continue. */
   readonly ending: Ending | undefined;
-  /** The `Claim.sleep` or `Claim.waitFor` that the job is in. It lasts at most until `due`. */
+  /** The `Claim.sleep`, the `Claim.waitFor` or the transaction that the job waits in. It lasts at most until `due`. */
   readonly wait: Wait | undefined;
   /** Set if its last worker had `onDead`. If the job is stopped, it then waits for such a worker. */
   readonly canEnd?: boolean;
@@ -107,9 +107,9 @@ export interface Ending {
 export interface Wait {
   /** The name of the step. Empty if the job waits in a transaction. */
   readonly name: string;
-  /** The encoded Template message. Undefined for a sleep. */
+  /** The encoded Template message. Undefined for a sleep and for `Transaction.retry`. */
   readonly template: Uint8Array | undefined;
-  /** How many matches it needs. 0 for a sleep. */
+  /** How many matches it needs. 0 without a template. */
   readonly count: number;
 }
 
@@ -129,6 +129,12 @@ const stateNames = new Map(
 );
 
 const metas = newMark<TupleMeta>();
+const places = newMark<Uint8Array>();
+
+/** The place of a job whose turn in a wait queue has come. */
+export function placeOf(tuple: readonly unknown[]): Uint8Array | undefined {
+  return places.get(tuple);
+}
 
 /**
  * Returns the metadata of a tuple that this SDK returned: id, revision, state and more,
@@ -253,6 +259,7 @@ function withMeta(values: Value[], stored: StoredTuple, isExact = false): Value[
   };
   if (stored.trace !== null) meta = { ...meta, trace: stored.trace };
   if (stored.originalId !== 0) meta = { ...meta, originalId: stored.originalId };
+  if (stored.job?.place.length) places.set(values, stored.job.place.slice());
   metas.set(values, meta);
   return values;
 }

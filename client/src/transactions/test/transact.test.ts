@@ -47,7 +47,10 @@ class FakeClient {
     const found = answer.map((tuple) =>
       StoredTuple.decode(StoredTuple.encode({ tuple: encodeTuple(tuple) })),
     );
-    return read({ found, count: found.length, check } as never, undefined as never);
+    return read(
+      { found, count: found.length, check, place: new Uint8Array() } as never,
+      undefined as never,
+    );
   }
 
   /** Each call as its name, the kinds of its changes, and its checks. */
