@@ -1,7 +1,7 @@
 /** The loop of a transaction, with servers that the tests play. */
 import { mock } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import { type ErrorReason, encodeTuple, type Value } from '@tuplet/proto';
+import { type ErrorReason, encodeTuple, encodeValue, type Value } from '@tuplet/proto';
 import { StoredTuple, type TransactionInit } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import type { CallOptions } from '../../calls/options.ts';
@@ -9,18 +9,22 @@ import { SpaceCalls } from '../../calls/space-calls.ts';
 import { errorFor, type TupletError } from '../../error.ts';
 import { Space } from '../../space.ts';
 import { t as m } from '../../tuples/template.ts';
-import { transact } from '../transact.ts';
+import { type Committer, transact } from '../transact.ts';
 import type { Transaction } from '../transaction.ts';
 
 interface Sent {
   readonly name: string;
+  readonly request: object;
   readonly transaction: TransactionInit;
   readonly options: CallOptions | undefined;
   readonly waitMs: number;
 }
 
-/** The tuples that a read finds, or the error of a call. */
-type Answer = readonly Value[][] | TupletError;
+/** The tuples that a read finds, the place that it gets instead, or the error of a call. */
+type Answer = readonly Value[][] | Uint8Array | TupletError;
+
+const none = new Uint8Array();
+const result = { kind: 'sum', value: encodeValue(4) };
 
 /** Gives the next of its answers to each call, and then finds nothing. A check is the number of its call. */
 class FakeClient {
@@ -41,16 +45,23 @@ class FakeClient {
   ): Promise<Result> {
     const { transaction = {} } = request as { transaction?: TransactionInit };
     const check = Uint8Array.of(this.sent.length);
-    this.sent.push({ name, transaction, options, waitMs });
+    this.sent.push({ name, request, transaction, options, waitMs });
     const answer = await (this.answers.shift() ?? []);
     if (answer instanceof Error) throw answer;
+    if (answer instanceof Uint8Array)
+      return read({ found: [], check: none, place: answer } as never, undefined as never);
     const found = answer.map((tuple) =>
       StoredTuple.decode(StoredTuple.encode({ tuple: encodeTuple(tuple) })),
     );
     return read(
-      { found, count: found.length, check, place: new Uint8Array() } as never,
+      { found, count: found.length, check, place: none, result } as never,
       undefined as never,
     );
+  }
+
+  /** The place of each call, or 0. */
+  get places(): number[] {
+    return this.sent.map(({ transaction }) => transaction.place?.[0] ?? 0);
   }
 
   /** Each call as its name, the kinds of its changes, and its checks. */
@@ -77,6 +88,9 @@ function answering(...answers: FakeClient['answers']): FakeClient {
 
 const failure = (reason: ErrorReason, field?: string) => errorFor(reason, 'why', { field });
 const conflict = failure('CONFLICT');
+const place = (number: number) => Uint8Array.of(number);
+const mustWait = (number: number) =>
+  errorFor('MUST_WAIT', 'why', { field: 'transaction.changes[0]', place: place(number) });
 const seat = ['seat', m.int] as const;
 
 test('reads carry the earlier changes, and one commit has all changes and checks [15.2]', async (t) => {
@@ -214,6 +228,100 @@ test('a take of too few tuples waits, and its error names the template after `wa
   t.deepEqual(client.story, ['read', 'read take', 'commit 0 1']);
   const { waitMs = 0 } = client.sent[2] ?? {};
   t.true(waitMs > 0 && waitMs <= 60_000);
+});
+
+test('only the verbs that can wait say so, with the number of tuples that they lack', async (t) => {
+  const client = answering(...Array(8).fill([['seat', 1]]));
+  await client.space.transact(async (tx) => {
+    await tx.read(seat);
+    await tx.take(seat);
+    await tx.readIfExists(seat);
+    await tx.takeIfExists(seat);
+    await tx.readMany(seat);
+    await tx.takeMany(seat, { limit: 2 });
+    await tx.takeMany(seat, { min: 2 });
+  });
+  t.like(
+    client.sent.map(({ request }) => request),
+    [1, 1, 0, 0, 0, 0, 2, 1, 0].map((min) => ({ min, willWait: min > 0 })),
+  );
+});
+
+test('a transaction waits with its place, and keeps the latest one through conflicts', async (t) => {
+  const found = [['seat', 1]];
+  const client = answering(place(7), conflict, found, conflict, place(8), conflict, found);
+  await client.space.transact((tx) => tx.take(seat));
+  t.deepEqual(client.story.slice(0, 2), ['read', 'commit']);
+  t.like(client.sent[1]?.request, { awaitConflict: true });
+  t.deepEqual(client.places, [0, 7, 7, 7, 7, 8, 8, 8]);
+});
+
+test('`retry` waits without the place of an earlier run, but keeps it', async (t) => {
+  const found = [['seat', 1]];
+  const client = answering(place(7), conflict, found, conflict, [['seat', 2]]);
+  await client.space.transact(async (tx) => (await tx.read(seat))[1] === 2 || tx.retry());
+  t.deepEqual(client.places, [0, 7, 7, 0, 7, 7]);
+});
+
+test('after MUST_WAIT, a transaction waits with its checks and that place, and runs again', async (t) => {
+  const client = answering([], mustWait(7), conflict);
+  await client.space.transact(async (tx) => {
+    await tx.count(seat);
+    tx.increment(seat, 1, -1, { wait: true });
+  });
+  t.deepEqual(client.story, [
+    'count',
+    'commit increment 0',
+    'commit 0',
+    'count',
+    'commit increment 3',
+  ]);
+  t.deepEqual(client.places, [0, 0, 7, 7, 7]);
+  t.like(client.sent[1]?.transaction.changes, [{ kind: { value: { willWait: true } } }]);
+});
+
+test('a job waits without its worker, and starts with the place of its claim', async (t) => {
+  const sent: unknown[] = [];
+  const left = new Error('the job waits');
+  const committer: Committer = {
+    place: place(6),
+    firstChange: 0,
+    commit: (transaction) => Promise.reject(sent.push(transaction.place) && mustWait(7)),
+    wait: (wait) => Promise.reject(sent.push(wait) && left),
+  };
+  await t.throwsAsync(
+    transact({} as SpaceCalls, () => {}, {}, committer),
+    { is: left },
+  );
+  t.deepEqual(sent, [place(6), { checks: [], place: place(7) }]);
+});
+
+test.serial(
+  'at the end of its wait, a transaction runs once more, and then gives up',
+  async (t) => {
+    const pass = handClock(t);
+    const late = turn()
+      .then(() => pass(60_000))
+      .then(() => conflict);
+    const client = answering(mustWait(7), late, mustWait(7));
+    const transaction = client.space.transact((tx) => tx.increment(seat, 1, -1, { wait: true }), {
+      waitMs: 60_000,
+    });
+    t.like(await t.throwsAsync(transaction), { reason: 'TUPLE_MISSING', condition: seat });
+    t.deepEqual(
+      client.sent.map(({ waitMs }) => waitMs),
+      [0, 60_000, 0, 0],
+    );
+    t.is(client.sent[2]?.transaction.conflicts, 0);
+    t.like(client.sent[3]?.request, { awaitConflict: true });
+  },
+);
+
+test('an increment of the space that waits returns the sum, or undefined after `waitMs`', async (t) => {
+  const client = answering(mustWait(7), conflict);
+  t.is(await client.space.increment(seat, 1, -1, { wait: true }), 4);
+  t.deepEqual(client.places, [0, 7, 7]);
+  t.is(await answering(mustWait(7)).space.increment(seat, 1, -1, { waitMs: 0 }), undefined);
 });
 
 test('`takeMany` without a limit continues until no match is left', async (t) => {
