@@ -28,6 +28,20 @@ async def test_an_increment_returns_the_sum_or_none(space):
     assert sums == [0, None]
 
 
+async def test_only_the_space_takes_a_time_for_the_wait_of_an_increment(space):
+    stock = ("stock", tuplet.at_least(1))
+    assert await space.increment(stock, 1, -1, wait=0) is None
+    with pytest.raises(TypeError, match="pass a time to `transact`"):
+        await space.transact(lambda tx: tx.increment(stock, 1, -1, wait=5))
+
+
+async def test_a_listed_definition_that_forbids_overtaking_can_be_defined_again(space):
+    await space.define("gpus", key=1, unique=True, overtake=False)
+    [listed] = await space.definitions()
+    assert listed == {"tags": ["gpus"], "key": 1, "unique": True, "overtake": False, "version": 1}
+    await space.define(listed.pop("tags"), **listed)
+
+
 async def test_takes_that_run_together_get_different_tuples(space):
     await space.write_many([("seat", 1), ("seat", 2)])
     seats = await space.transact(lambda tx: asyncio.gather(*(tx.take(("seat", int)) for _ in "12")))

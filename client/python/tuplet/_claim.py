@@ -91,6 +91,8 @@ class Claim:
         self._space = space
         self._stored = stored
         self._claim_token = claim_token_of(stored)
+        # The job's turn in a wait queue. The first commit uses it up.
+        self._place: bytes = job.place
         self._options = options
         self._worker = worker
         # Number of its transactions that run.
@@ -253,18 +255,20 @@ class Claim:
             return self._steps.begin(name)
 
     async def _transact(self, function: Any, commit: Any, own_steps: int) -> Any:
-        async def leave(checks: list[bytes]) -> None:
+        async def leave(wait: dict[str, Any]) -> None:
             self._check_alone()
             if len(self._steps.running) > own_steps:
                 raise ValueError("a transaction can only wait while no other step runs")
-            await self._confirm(self._end(wait_for={"checks": checks}))
+            await self._confirm(self._end(wait_for=wait))
             raise Suspended
 
         self._transactions += 1
         try:
-            return await transact(
-                self._space, function, None, commit, leave if self._worker else None
+            result = await transact(
+                self._space, function, None, commit, leave if self._worker else None, self._place
             )
+            self._place = b""
+            return result
         finally:
             self._transactions -= 1
 
@@ -312,9 +316,8 @@ class Claim:
             if len(changes) > _RESULTS_MAX:
                 text = f"the job has {len(changes)} results, but the limit is {_RESULTS_MAX}"
                 raise TupletError("REQUEST_TOO_LARGE", text)
-            return self._end(
-                commit=self._after({"complete": self._claim_token}, {"changes": changes})
-            )
+            transaction = {"changes": changes, "place": self._place}
+            return self._end(commit=self._after({"complete": self._claim_token}, transaction))
 
     def _after(self, first: dict[str, Any], transaction: dict[str, Any]) -> dict[str, Any]:
         """Adds the claim's own change and its trace to a transaction."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import functools
 import json
 import logging
@@ -20,7 +21,7 @@ log = logging.getLogger("tuplet")
 # With these errors, data has no room. A worker sends it again after a pause.
 FULL = {"SPACE_FULL", "DISK_FULL", "MEMORY_FULL"}
 # After these errors of a completion, its claim continues.
-CONTINUING = {"CONFLICT", "CONDITION_FAILED", "KEY_EXISTS", "TUPLE_BUSY"}
+CONTINUING = {"CONFLICT", "CONDITION_FAILED", "MUST_WAIT", "KEY_EXISTS", "TUPLE_BUSY"}
 # Far above this size, gRPC rejects a request with an error that looks like a lost connection.
 REQUEST_BYTES_MAX = 3_670_016
 # Warn after this many failures in a row, which take longer than an election.
@@ -92,6 +93,8 @@ class TupletError(Exception):
         self.condition: Sequence[Any] | None = None
         # The position of the change that has failed in a commit.
         self._change: int | None = None
+        # The place in a wait queue of a transaction that must wait.
+        self._place = b""
         super().__init__(f"{reason}: {message}. {self.fix}")
 
 
@@ -106,6 +109,7 @@ def status_error(status: Any) -> TupletError:
     error.retry_after = retry.retry_delay.ToTimedelta().total_seconds()
     if change := re.search(r"changes\[(\d+)]", info.metadata.get("field", "")):
         error._change = int(change[1])
+    error._place = base64.b64decode(info.metadata.get("place", ""))
     return error
 
 

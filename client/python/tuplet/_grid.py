@@ -133,6 +133,7 @@ class Grid(Queries):
         concurrency: Mapping[str, int] | None = None,
         rate: Mapping[str, str] | None = None,
         split: bool = True,
+        overtake: bool = True,
         version: int = 1,
     ) -> None:
         """Gives a tag named fields, a key, an order or limits. Call it at each start.
@@ -151,6 +152,8 @@ class Grid(Queries):
             concurrency: how many jobs can run at the same time: `{"total": 50, "per_key": 2}`.
             rate: how many jobs can start within any period: `{"total": "100/s", "per_key": "5/m"}`.
             split: False keeps the tag in one partition. By default, a busy or large tag splits.
+            overtake: False lets no waiter pass an earlier one that asks for more than there is, so
+                large requests cannot starve. It implies `split=False`.
             version: only a higher version replaces a definition. With the same version, the call
                 raises DEFINITION_DIFFERS. With a lower one, it changes nothing, and logs a warning.
         """
@@ -175,6 +178,7 @@ class Grid(Queries):
             concurrency=concurrency,
             rate={name: _rate_of(f"rate.{name}", text) for name, text in (rate or {}).items()},
             forbids_split=not split,
+            forbids_overtaking=not overtake,
             version=version,
         )
         answer = await self._call("Define", definition=definition)
@@ -213,12 +217,27 @@ class Grid(Queries):
         """Removes the tuple with a key, and returns whether there was one. Waits like `put`."""
         return bool((await self._change(delete_of(tag, key))).deleted)
 
-    async def increment(self, template: Sequence[Any], field: Field, delta: float = 1) -> Any:
-        """Adds `delta` to a field of a match. Returns the sum, or None if no tuple matches."""
+    async def increment(
+        self,
+        template: Sequence[Any],
+        field: Field,
+        delta: float = 1,
+        *,
+        wait: bool | Seconds = False,
+    ) -> Any:
+        """Adds `delta` to a field of a match. Returns the sum, or None if no tuple matches.
+
+        Args:
+            wait: True to wait until a tuple matches and earlier waiters are served, or how long to
+                wait for that. If you cancel the call while it waits, it changes nothing.
+        """
+        change = increment_of(template, field, delta, wait is not False)
         try:
-            return plain((await self._change(increment_of(template, field, delta))).sum)
+            if wait is False:
+                return plain((await self._change(change)).sum)
+            return plain((await self._change_in_turn(change, None if wait is True else wait)).sum)
         except TupletError as error:
-            if error.reason != "CONDITION_FAILED":
+            if error.reason not in ("CONDITION_FAILED", "TUPLE_MISSING"):
                 raise
             return None
 
@@ -244,6 +263,9 @@ class Grid(Queries):
     @abstractmethod
     async def _change(self, change: dict[str, Any]) -> Any: ...
 
+    @abstractmethod
+    async def _change_in_turn(self, change: dict[str, Any], wait: Seconds | None) -> Any: ...
+
 
 def put_of(
     fields: Fields, lease: Seconds | None, delay: Seconds | None, max_delay: Seconds | None
@@ -258,13 +280,13 @@ def delete_of(tag: Any, key: Any) -> dict[str, Any]:
     return {"delete": {"tag": tag_value(tag), "key": value_of(key)}}
 
 
-def increment_of(template: Sequence[Any], field: Field, delta: float) -> dict[str, Any]:
+def increment_of(template: Sequence[Any], field: Field, delta: float, wait: bool) -> dict[str, Any]:
     """Encodes an increment as a Change."""
     position = path_of(template, field)
     if not position.isdigit():
         raise ValueError(f"field must be the name or position of a whole field, got {field!r}")
     target = {"template": template_of(template), "field_index": int(position)}
-    return {"increment": {**target, "delta": value_of(delta)}}
+    return {"increment": {**target, "delta": value_of(delta), "will_wait": wait}}
 
 
 def _listed(values: Any) -> Sequence[Any]:
@@ -312,7 +334,9 @@ def _plain_definition(definition: Any) -> dict[str, Any]:
         "rate": {field.name: _plain_rate(rate) for field, rate in definition.rate.ListFields()},
     }
     chosen = {name: value for name, value in options.items() if value}
-    if definition.forbids_split:
+    if definition.forbids_overtaking:
+        chosen["overtake"] = False
+    elif definition.forbids_split:
         chosen["split"] = False
     return {**chosen, "version": definition.version}
 

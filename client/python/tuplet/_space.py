@@ -235,8 +235,8 @@ class Space(Grid):
         still conflicts after the client's `timeout`.
 
         Args:
-            wait: how long it can wait in `tx.read`, `tx.take` and `tx.retry`. It then raises
-                TUPLE_MISSING. Default: no limit.
+            wait: how long it can wait for tuples and in `tx.retry`. It then raises TUPLE_MISSING.
+                Default: no limit.
         """
         check_outside_transaction(self)
         return await transact(self, function, wait)
@@ -386,11 +386,22 @@ class Space(Grid):
         check_outside_transaction(self)
         return await self._commit({"changes": [change]})
 
+    async def _change_in_turn(self, change: dict[str, Any], wait: Seconds | None) -> Any:
+        check_outside_transaction(self)
+        answer = None
+
+        async def commit(_result: None, transaction: dict[str, Any]) -> None:
+            nonlocal answer
+            answer = await self._commit(transaction)
+
+        await transact(self, lambda tx: tx._add(change), wait, commit)
+        return answer
+
     async def _commit(self, transaction: dict[str, Any], **options: Any) -> Any:
         """Commits a transaction. One without changes confirms its reads, or waits for a conflict."""
         if changes := transaction.get("changes", ()):
             options["operation"] = new_id()
-        elif not transaction["checks"]:
+        elif not transaction["checks"] and "await_conflict" not in options:
             return None
         first = next(filter(None, (each.get("write") or each.get("put") for each in changes)), None)
         if first and "trace" not in transaction and self._is_traced():

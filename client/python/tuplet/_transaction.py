@@ -24,6 +24,7 @@ from ._values import (
     max_of,
     order_of,
     plain_tuple,
+    search_of,
     seconds_of,
     template_of,
     tuple_of,
@@ -51,7 +52,7 @@ class Transaction(Queries):
     changes of the run. Changes need none: they take effect at the commit.
     """
 
-    def __init__(self, space: Space, header: dict[str, int]) -> None:
+    def __init__(self, space: Space, header: dict[str, Any]) -> None:
         self._space = space
         self._header = header
         self._loop = asyncio.get_running_loop()
@@ -69,11 +70,17 @@ class Transaction(Queries):
     async def read(
         self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
     ) -> Fields:
-        """Returns a matching tuple. If there is none, waits like `retry`."""
-        found = await self.read_if_exists(template, order_by=order_by, descending=descending)
-        if found is None:
-            self._wait_for(template)
-        return found
+        """Returns a match. If there is none, or earlier waiters get it, waits in a wait queue.
+
+        That discards this run. The function runs again when its turn comes, or when something
+        changes that it has read without waiting. In a worker, the job waits without its worker,
+        and its handler later runs from the start.
+        """
+        search = search_of(template, (), order_by, descending)
+        answer = await self._call("Read", limit=1, will_wait=True, **search)
+        if not answer.found:
+            self._discard(_missing(template, answer.place))
+        return plain_tuple(answer.found[0].tuple, template)
 
     async def read_if_exists(
         self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
@@ -85,7 +92,7 @@ class Transaction(Queries):
     async def take(
         self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
     ) -> Fields:
-        """Returns a match, and removes it at the commit. If there is none, waits like `retry`."""
+        """Returns a match, and removes it at the commit. If there is none, waits like `read`."""
         return (await self._take(template, 1, 1, order_of(template, order_by, descending)))[0]
 
     async def take_if_exists(
@@ -104,7 +111,7 @@ class Transaction(Queries):
         order_by: Field | None = None,
         descending: bool = False,
     ) -> list[Fields]:
-        """Takes all matches, or up to `limit`. Waits like `retry` until there are `min` of them."""
+        """Takes all matches, or up to `limit`. Waits like `read` until it gets `min` at once."""
         most = _ANSWER_MAX if limit is None else limit
         if not 0 <= min <= most:
             raise ValueError(f"min must be 0 to {most}, got {min}")
@@ -113,7 +120,8 @@ class Transaction(Queries):
     async def retry(self) -> NoReturn:
         """Discards this run, and reruns the function when something that it read changes.
 
-        In a worker, the job waits without its worker, and its handler later runs from the start.
+        A job waits without its worker, as in `read`. But there is no wait queue: a change wakes
+        all such transactions, so prefer `read`, `take` or `increment` if many compete.
         """
         self._check()
         if not self._checks:
@@ -148,14 +156,19 @@ class Transaction(Queries):
         """See `Space.delete`."""
         self._add(delete_of(tag, key))
 
-    def increment(self, template: Sequence[Any], field: Field, delta: float = 1) -> None:
+    def increment(
+        self, template: Sequence[Any], field: Field, delta: float = 1, *, wait: bool = False
+    ) -> None:
         """Adds `delta` to a field of a match. It reads nothing, so it causes no conflict.
 
             tx.increment(tuplet.where(Stock, item=item, left=tuplet.at_least(1)), "left", -1)
 
-        If no tuple matches at the commit, the transaction raises CONDITION_FAILED.
+        If no tuple matches at the commit, the transaction raises CONDITION_FAILED. With
+        `wait=True`, it waits for its turn instead, like `read`.
         """
-        self._add(increment_of(template, field, delta), template)
+        if not isinstance(wait, bool):
+            raise TypeError(f"wait must be True or False, got {wait!r}; pass a time to `transact`")
+        self._add(increment_of(template, field, delta, wait), template)
 
     def complete(self, claim: Claim | SyncClaim) -> None:
         """Completes a claim of this space on commit. Removes its tuple, unless `tx` changes it."""
@@ -175,26 +188,19 @@ class Transaction(Queries):
         taken: list[Fields] = []
         while True:  # An answer can end early, because of its size or a preferred alternative.
             left = _ANSWER_MAX if limit is None else limit - len(taken)
-            answer = await self._call("Read", limit=max_of(left), **request)
+            lacking = max(0, least - len(taken))
+            amount = {"limit": max_of(left), "min": lacking, "will_wait": lacking > 0}
+            answer = await self._call("Read", **amount, **request)
             if answer.found:
                 self._add({"take": answer.check})
+            elif lacking:
+                self._discard(_missing(template, answer.place))
             taken += [plain_tuple(each.tuple, template) for each in answer.found]
             if len(taken) > _TAKEN_MAX:
                 text = f"more than {_TAKEN_MAX} tuples match"
                 raise TupletError("REQUEST_TOO_LARGE", text, "Pass a limit.")
             if len(taken) >= least and (limit is not None or not answer.found):
                 return taken
-            if not answer.found:
-                self._wait_for(template)
-
-    def _wait_for(self, template: Sequence[Any]) -> NoReturn:
-        text = (
-            f"too few tuples are available for {template!r}: they are missing, claimed or delayed, "
-            "or the order or a limit of their definition holds them back"
-        )
-        missing = TupletError("TUPLE_MISSING", text)
-        missing.condition = template
-        self._discard(missing)
 
     async def _call(self, method: str, **request: Any) -> Any:
         async with self._reading:
@@ -207,7 +213,8 @@ class Transaction(Queries):
                     self._discard(error)
                 raise
             self._check()
-            self._checks.append(answer.check)
+            if answer.check:
+                self._checks.append(answer.check)
             return answer
 
     def _check(self) -> None:
@@ -243,15 +250,32 @@ class Transaction(Queries):
             self._is_open = False
             _current.reset(before)
 
-    async def _commit(self, send: Callable[[Any], Awaitable[Any]], first_change: int) -> None:
+    async def _commit(
+        self, send: Callable[[Any], Awaitable[Any]], first_change: int
+    ) -> TupletError | None:
+        """Returns the error TUPLE_MISSING if an increment must wait."""
         try:
             await send({**self._header, "checks": self._checks, "changes": self._changes})
         except TupletError as error:
             if error._change is not None:
                 error.condition = self._conditions.get(error._change - first_change)
+            if error.reason == "MUST_WAIT":
+                return _missing(error.condition, error._place)
             raise
         for claim in self._claims:
             claim._completed_elsewhere()
+        return None
+
+
+def _missing(template: Sequence[Any] | None, place: bytes) -> TupletError:
+    """Why a run waits. It is raised if the wait times out."""
+    text = (
+        f"too few tuples are available for {template!r}: they are missing, claimed, delayed, "
+        "waiting or reserved, or the order or a limit of their definition holds them back"
+    )
+    missing = TupletError("TUPLE_MISSING", text)
+    missing.condition, missing._place = template, place
+    return missing
 
 
 async def transact(
@@ -259,13 +283,15 @@ async def transact(
     function: Callable[[Transaction], Any],
     wait: Seconds | None = None,
     commit: Callable[[Any, Any], Awaitable[None]] | None = None,
-    leave: Callable[[list[bytes]], Awaitable[None]] | None = None,
+    leave: Callable[[dict[str, Any]], Awaitable[None]] | None = None,
+    place: bytes = b"",
 ) -> Any:
     """Returns the result of the last run.
 
     Args:
         commit: gets the result and the transaction of a claim. It adds one change in front.
-        leave: gets the checks of a job that must wait, and ends its handler.
+        leave: gets the Wait message of a job that must wait, and ends its handler.
+        place: the place in a wait queue that the transaction starts with.
     """
     if not callable(function):
         raise TypeError(f"a transaction must be a function, got {function!r}")
@@ -273,34 +299,37 @@ async def transact(
     began, conflicts = time.monotonic(), 0
     until = math.inf if wait is None else began + seconds_of(wait)
     while True:
-        tx = Transaction(space, {**header, "conflicts": conflicts})
+        tx = Transaction(space, {**header, "conflicts": conflicts, "place": place})
         result, failure = await tx._run(function)
         why, reads = tx._discarded and tx._discarded.why, {**tx._header, "checks": tx._checks}
-        could_wait = time.monotonic() < until
+        could_wait = False
         try:
-            if why and why.reason == "TUPLE_MISSING":
-                if leave:
-                    await leave(tx._checks)
-                left = None if until == math.inf else max(0, until - time.monotonic())
-                await space._commit(reads, await_conflict=True, wait=left)
-            if why:
-                raise why
-            if failure is not None:
+            if not why and failure is not None:
                 await space._commit(reads)  # Inconsistent reads can have caused the exception.
-            elif commit:
+            elif not why and commit:
                 sent = time.monotonic()
                 try:
-                    await tx._commit(partial(commit, result), 1)
+                    why = await tx._commit(partial(commit, result), 1)
                 finally:
                     began += time.monotonic() - sent  # A worker waits for room in its commit.
-            else:
-                await tx._commit(space._commit, 0)
-            break
+            elif not why:
+                why = await tx._commit(space._commit, 0)
+            if not why:
+                break
+            if why.reason == "TUPLE_MISSING":
+                place, could_wait = why._place or place, time.monotonic() < until
+                # An older place is not sent: the run no longer waits for that.
+                turn = {"checks": tx._checks, "place": why._place}
+                if leave:
+                    await leave(turn)
+                left = None if until == math.inf else max(0, until - time.monotonic())
+                await space._commit({**reads, **turn}, await_conflict=True, wait=left)
+            raise why
         except TupletError as error:
             if error.reason != "CONFLICT":
                 raise
             conflicts += 1
-            if why and why.reason == "TUPLE_MISSING" and could_wait:
+            if could_wait:
                 began, conflicts = time.monotonic(), 0
             elif time.monotonic() - began > space._client._timeout:
                 text = f"the transaction has timed out after {conflicts} conflicts: {error.message}"
