@@ -221,7 +221,7 @@
 (defn transact!
   "Calls f with a transaction, commits it, and returns f's result. Pass the transaction instead of the
   space to the functions that read, write, take, put, delete and increment. After a conflict, f runs again, so it
-  must have no other side effects. Option: :wait, how long it can wait in `read`, `take!` and `retry!`."
+  must have no other side effects. Option: :wait, how long it can wait in `read`, `take!`, `increment!` and `retry!`."
   ([space f] (transact! space f nil))
   ([^Space space f options]
    (if-some [wait (:wait (checked options :wait))]
@@ -236,11 +236,11 @@
 
 (defn define!
   "Gives a tag, or a vector of tags, a key, an order or limits. Call it at each start. Options: :key, such as 1,
-  [1 2] or \"1.id\", :unique, :ordered, :fair, :weights, :priority, :split, :version, and :concurrency and :rate, which are
-  maps of :total and :per-key. See dev.tuplet.Definition."
+  [1 2] or \"1.id\", :unique, :ordered, :fair, :weights, :priority, :split, :overtake, :version, and :concurrency and :rate,
+  which are maps of :total and :per-key. See dev.tuplet.Definition."
   [^Space space tags options]
-  (let [{:keys [key unique ordered fair weights priority concurrency rate split version]}
-        (checked options :key :unique :ordered :fair :weights :priority :concurrency :rate :split :version)
+  (let [{:keys [key unique ordered fair weights priority concurrency rate split overtake version]}
+        (checked options :key :unique :ordered :fair :weights :priority :concurrency :rate :split :overtake :version)
         listed #(if (sequential? %) % [%])
         ^Definition weighted (reduce-kv #(.weight ^Definition %1 (str (stored %2)) %3)
                                         (Definition/of (object-array (stored (listed tags)))) weights)]
@@ -251,6 +251,7 @@
                      ordered (.ordered)
                      fair (.fair)
                      (some? split) (.split (boolean split))
+                     (some? overtake) (.overtake (boolean overtake))
                      priority (.priority (str priority))
                      (:total concurrency) (.concurrency (:total concurrency))
                      (:per-key concurrency) (.concurrencyPerKey (:per-key concurrency))
@@ -274,10 +275,18 @@
 
 (defn increment!
   "Adds to a field of a match, and returns the sum, or nil without a match. In a transaction, returns nil, and
-  without a match the commit fails with CONDITION_FAILED."
-  [space template field delta]
-  (let [^Optional sum (on-either space increment (->template template) (str field) (stored delta))]
-    (some-> sum (.orElse nil))))
+  without a match the commit fails with CONDITION_FAILED. Option: :wait, true to wait for its turn instead, or
+  (not in a transaction) how long to wait for that."
+  ([space template field delta] (increment! space template field delta nil))
+  ([space template field delta options]
+   (let [wait (:wait (checked options :wait))
+         template (->template template)
+         ^Number delta (stored delta)]
+     (cond
+       (true? wait) (on-either space incrementOrWait template (str field) delta)
+       wait (.orElse (.incrementOrWait (waiting space) template (str field) delta (duration wait)) nil)
+       :else (let [^Optional sum (on-either space increment template (str field) delta)]
+               (some-> sum (.orElse nil)))))))
 
 (defn read-page
   "Like `read-many`, but returns a map of :tuples and :cursor. Pass the :cursor for the next page, unless it is nil."

@@ -49,6 +49,16 @@
     (is (= {"a" [:stock "a" 3] "c" [:stock "c" 0]} @stock))
     (is (= [2 [:stock "a" 3] :none] [(count stock) (get stock "a") (get stock "b" :none)]))))
 
+(deftest increments-can-wait
+  (t/define! space :gpus {:key 1 :unique true :overtake false})
+  (let [borrow #(t/increment! %1 [:gpus "a100" pos?] 2 -1 {:wait %2})]
+    (is (nil? (borrow space 1)))
+    (is (thrown-with-msg? Exception #"TUPLE_MISSING" (t/transact! space #(borrow % true) {:wait 1})))
+    (is (thrown-with-msg? Exception #"pass :wait" (t/transact! space #(borrow % 1))))
+    (let [left (future (borrow space true))]
+      (t/put! space [:gpus "a100" 3])
+      (is (= 2 @left)))))
+
 (deftest keys-and-queries
   (t/define! space :user {:key 1 :unique true})
   (doseq [[id age] [[:ann 30] [:bob 50] [:cy 20] [:ann 40]]]

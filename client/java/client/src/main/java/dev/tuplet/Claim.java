@@ -1,5 +1,6 @@
 package dev.tuplet;
 
+import com.google.protobuf.ByteString;
 import dev.tuplet.v1.Change;
 import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.ClaimRelease;
@@ -89,6 +90,9 @@ public final class Claim<T extends Record> implements AutoCloseable {
   private final Template<T> template;
   private final AtomicBoolean hasOutcome = new AtomicBoolean();
 
+  /** The job's turn in a wait queue. The first commit uses it up. */
+  private volatile ByteString place;
+
   /** The end or the stop that was reported while an outcome was on its way, or null. */
   volatile TupletException missed;
 
@@ -106,6 +110,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
     this.stored = stored;
     this.worker = worker;
     version = versionOf(stored);
+    place = stored.getJob().getPlace();
   }
 
   /** Returns the tuple. Throws IllegalArgumentException if it does not fit its record. */
@@ -312,9 +317,10 @@ public final class Claim<T extends Record> implements AutoCloseable {
     check();
     Consumer<dev.tuplet.v1.Transaction> commit =
         all -> Sender.join(end(Sender.checked(Report.newBuilder().setCommit(all))));
-    return new Committer(space, commit, checks -> steps.leave(checks, 0))
+    return new Committer(space, commit, wait -> steps.leave(wait, 0))
         .run(
             Sender.FOREVER,
+            place,
             transaction -> {
               V result = body.apply(transaction);
               transaction.prepend(Change.newBuilder().setComplete(version));
@@ -399,7 +405,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
   Report.Builder completion(List<? extends Record> results) {
     checkCount(results);
     var report = Report.newBuilder();
-    var commit = report.getCommitBuilder().addChanges(Change.newBuilder().setComplete(version));
+    var commit = report.getCommitBuilder().setPlace(place);
+    commit.addChanges(Change.newBuilder().setComplete(version));
     for (var result : results)
       commit.addChanges(Change.newBuilder().setWrite(Write.of(result).encode()));
     return Sender.checked(report);
@@ -412,8 +419,10 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** Runs a transaction whose first change is a step. */
   <V> V commitStep(Function<Transaction, V> body) {
-    return new Committer(space, this::sendStep, checks -> steps.leave(checks, 1))
-        .run(Sender.FOREVER, body);
+    var committer = new Committer(space, this::sendStep, wait -> steps.leave(wait, 1));
+    V result = committer.run(Sender.FOREVER, place, body);
+    place = ByteString.EMPTY;
+    return result;
   }
 
   private void sendStep(dev.tuplet.v1.Transaction step) {

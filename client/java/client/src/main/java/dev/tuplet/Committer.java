@@ -2,11 +2,10 @@ package dev.tuplet;
 
 import com.google.protobuf.ByteString;
 import dev.tuplet.v1.CommitRequest;
-import dev.tuplet.v1.Reply;
+import dev.tuplet.v1.Wait;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Consumer;
 import java.util.function.Function;
@@ -21,15 +20,14 @@ final class Committer {
 
   private final Space space;
   private final Consumer<dev.tuplet.v1.Transaction> commit;
-  private final Consumer<List<ByteString>> leave;
+  private final Consumer<Wait.Builder> leave;
 
   /**
    * @param commit sends the commit of a run, and waits for its answer
-   * @param leave gets the checks of a run that must wait. If it returns, this thread waits. Null if
-   *     the transaction has no claim
+   * @param leave gets what a run waits for. If it returns, this thread waits. Null if the
+   *     transaction has no claim
    */
-  Committer(
-      Space space, Consumer<dev.tuplet.v1.Transaction> commit, Consumer<List<ByteString>> leave) {
+  Committer(Space space, Consumer<dev.tuplet.v1.Transaction> commit, Consumer<Wait.Builder> leave) {
     this.space = space;
     this.commit = commit;
     this.leave = leave;
@@ -51,15 +49,15 @@ final class Committer {
     };
   }
 
-  /** Returns what the last run has returned. */
-  <V> V run(Duration wait, Function<Transaction, V> body) {
+  /** Returns what the last run has returned. The first run has this place in a wait queue. */
+  <V> V run(Duration wait, ByteString place, Function<Transaction, V> body) {
     checkOutside(space);
     long id =
         System.currentTimeMillis() * IDS_PER_MS + ThreadLocalRandom.current().nextInt(IDS_PER_MS);
     long waitEndNanos = System.nanoTime() + Sender.limited(wait).toNanos();
     long startNanos = System.nanoTime();
     for (int conflicts = 0; ; ) {
-      var run = new Transaction(space, id, conflicts);
+      var run = new Transaction(space, id, conflicts, place);
       TupletException conflict;
       try {
         V result = apply(run, body);
@@ -72,6 +70,7 @@ final class Committer {
         // The function can also have used a transaction around this one.
         if (discarded != run.discarded) throw discarded;
         conflict = discarded.conflict;
+        if (!discarded.place.isEmpty()) place = discarded.place;
       }
       boolean waits = conflict == null && waitEndNanos - System.nanoTime() > 0;
       if (conflict == null) conflict = await(run, wait, Sender.until(waitEndNanos));
@@ -99,9 +98,9 @@ final class Committer {
       }
     } catch (Throwable error) {
       if (run.discarded == null) {
-        var conflict = conflictOf(() -> Sender.join(confirm(run, Duration.ZERO)));
+        var conflict = conflictOf(() -> confirm(run));
         if (conflict == null) throw error;
-        run.discarded = new Transaction.Discarded(conflict, null);
+        run.discarded = new Transaction.Discarded(conflict);
       }
     }
     if (run.discarded != null) throw run.discarded;
@@ -112,18 +111,25 @@ final class Committer {
     if (run.encoded.getChangesCount() == 0 && run.checks.isEmpty()) return;
     run.claims.forEach(Claim::beginOutcome);
     try {
-      commit.accept(run.encoded.addAllChecks(run.checks).build());
+      commit.accept(run.encoded.clone().addAllChecks(run.checks).build());
     } catch (RuntimeException error) {
       run.claims.forEach(Claim::reopen);
-      throw error instanceof TupletException own ? run.explain(own) : error;
+      if (!(error instanceof TupletException own)) throw error;
+      var explained = run.explain(own);
+      if (!TupletException.has(own, "MUST_WAIT")) throw explained;
+      throw run.waitFor(explained.condition().orElse(null), own.place);
     }
     run.claims.forEach(Claim::completedElsewhere);
   }
 
-  /** Waits until a read of the run has changed, and returns that CONFLICT error. */
+  /** Waits until the run's turn comes or a check fails, and returns that CONFLICT error. */
   private TupletException await(Transaction run, Duration wait, Duration left) {
-    if (leave != null) leave.accept(run.checks);
-    var conflict = conflictOf(() -> Sender.unchecked(() -> Sender.await(confirm(run, left))));
+    // An older place is not sent: the run no longer waits for that.
+    var place = run.discarded.place;
+    if (leave != null) leave.accept(Wait.newBuilder().addAllChecks(run.checks).setPlace(place));
+    var request = CommitRequest.newBuilder().setTransaction(reads(run).setPlace(place));
+    var sent = space.send(request.setAwaitConflict(true), left, space.sender.timeout);
+    var conflict = conflictOf(() -> Sender.unchecked(() -> Sender.await(sent)));
     if (conflict != null) return conflict;
     var missing = run.discarded.missing;
     var what =
@@ -131,19 +137,19 @@ final class Committer {
             ? "nothing that it has read has changed"
             : "too few tuples are available for "
                 + missing
-                + ": they are missing, claimed or delayed, or the order or a limit of their"
-                + " definition holds them back";
+                + ": they are missing, claimed, delayed, waiting or reserved, or the order or a"
+                + " limit of their definition holds them back";
     var text = "the transaction has waited for " + wait.toMillis() + " ms, but " + what;
     throw new TupletException("TUPLE_MISSING", text).about(missing);
   }
 
-  /** Commits only the checks of a run. Fails with CONFLICT if they do not hold during the wait. */
-  private CompletableFuture<Reply> confirm(Transaction run, Duration wait) {
-    if (run.checks.isEmpty()) return CompletableFuture.completedFuture(null);
-    var reads = run.encoded.clone().clearChanges().addAllChecks(run.checks);
-    var request = CommitRequest.newBuilder().setTransaction(reads);
-    request.setAwaitConflict(!Duration.ZERO.equals(wait));
-    return space.send(request, wait, space.sender.timeout);
+  /** Commits only the checks of a run. Fails with CONFLICT if they do not hold. */
+  private void confirm(Transaction run) {
+    if (!run.checks.isEmpty()) Sender.join(space.commit(reads(run).build(), space.sender.timeout));
+  }
+
+  private static dev.tuplet.v1.Transaction.Builder reads(Transaction run) {
+    return run.encoded.clone().clearChanges().addAllChecks(run.checks);
   }
 
   /** Returns the error CONFLICT instead of throwing it, and null after a success. */

@@ -78,6 +78,15 @@ public final class Definition {
     return with(copy -> copy.setForbidsSplit(!split));
   }
 
+  /**
+   * False lets no waiter pass an earlier one that asks for more than there is, so large requests
+   * cannot starve. It implies {@code split(false)}. By default, a request that does not fit is
+   * passed.
+   */
+  public Definition overtake(boolean overtake) {
+    return with(copy -> copy.setForbidsOvertaking(!overtake));
+  }
+
   /** With {@link #fair}: weights a key, named by its first field, from 1 to 1,000. Default: 1. */
   public Definition weight(String key, int weight) {
     return with(copy -> copy.addWeightsBuilder().setKey(key).setWeight(weight));

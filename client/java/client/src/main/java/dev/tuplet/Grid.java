@@ -64,7 +64,7 @@ public abstract sealed class Grid extends Reads permits Space {
    */
   public Optional<Number> increment(Template<?> template, String field, Number delta) {
     try {
-      var sum = commit(Transaction.incrementing(template, field, delta)).getSum();
+      var sum = commit(Transaction.incrementing(template, field, delta, false)).getSum();
       return Optional.of((Number) Values.decode(sum));
     } catch (TupletException error) {
       if (TupletException.has(error, "CONDITION_FAILED")) return Optional.empty();

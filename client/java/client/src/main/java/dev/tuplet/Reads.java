@@ -19,7 +19,7 @@ import java.util.Optional;
  */
 public abstract sealed class Reads permits Grid, Transaction {
   /** A response holds up to this many tuples. A higher limit asks for all matches, or an error. */
-  private static final int LIMIT_MAX = 1_000;
+  static final int LIMIT_MAX = 1_000;
 
   Reads() {}
 

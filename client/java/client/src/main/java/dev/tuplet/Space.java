@@ -20,6 +20,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 import java.util.function.Function;
@@ -223,9 +224,8 @@ public final class Space extends Grid {
   }
 
   /**
-   * Like {@link #transact(Consumer)}, but fails with {@code TUPLE_MISSING} if it still waits in
-   * {@link Transaction#read}, {@link Transaction#take} or {@link Transaction#retry} after this
-   * time.
+   * Like {@link #transact(Consumer)}, but fails with {@code TUPLE_MISSING} if it still waits for
+   * tuples, or in {@link Transaction#retry}, after this time.
    */
   public void transact(Duration wait, Consumer<Transaction> body) {
     transactAndGet(wait, Committer.returningNull(body));
@@ -240,7 +240,34 @@ public final class Space extends Grid {
   public <V> V transactAndGet(Duration wait, Function<Transaction, V> body) {
     checkInterrupt();
     Consumer<dev.tuplet.v1.Transaction> commit = all -> Sender.join(commit(all, sender.timeout));
-    return new Committer(this, commit, null).run(wait, body);
+    return new Committer(this, commit, null).run(wait, ByteString.EMPTY, body);
+  }
+
+  /**
+   * Like {@link #increment}, but waits until a tuple matches and earlier waiters are served. If the
+   * thread is interrupted while it waits, it changes nothing, and fails with {@code CANCELLED}.
+   */
+  public Number incrementOrWait(Template<?> template, String field, Number delta) {
+    return incrementOrWait(template, field, delta, Sender.FOREVER).orElseThrow();
+  }
+
+  /** Like {@link #incrementOrWait(Template, String, Number)}, but gives up after this time. */
+  public Optional<Number> incrementOrWait(
+      Template<?> template, String field, Number delta, Duration wait) {
+    checkInterrupt();
+    var reply = new AtomicReference<Reply>();
+    var committer =
+        new Committer(this, all -> reply.set(Sender.join(commit(all, sender.timeout))), null);
+    try {
+      committer.run(
+          wait,
+          ByteString.EMPTY,
+          Committer.returningNull(tx -> tx.incrementOrWait(template, field, delta)));
+    } catch (TupletException error) {
+      if (TupletException.has(error, "TUPLE_MISSING")) return Optional.empty();
+      throw error;
+    }
+    return Optional.of((Number) Values.decode(reply.get().getCommit().getSum()));
   }
 
   /**

@@ -1,6 +1,5 @@
 package dev.tuplet;
 
-import com.google.protobuf.ByteString;
 import dev.tuplet.v1.Change;
 import dev.tuplet.v1.ClaimRelease;
 import dev.tuplet.v1.Settlement;
@@ -172,13 +171,13 @@ final class Steps {
   }
 
   /**
-   * In a worker, lets the job wait until a check of its transaction fails. {@code ownSteps} is 1 if
-   * that transaction is a step.
+   * In a worker, lets the job wait for its transaction. {@code ownSteps} is 1 if that transaction
+   * is a step.
    */
-  void leave(List<ByteString> checks, int ownSteps) {
+  void leave(Wait.Builder wait, int ownSteps) {
     if (claim.worker == null) return;
     checkAlone();
-    throw endWith(Wait.newBuilder().addAllChecks(checks), ownSteps);
+    throw endWith(wait, ownSteps);
   }
 
   private Postponed endWith(Wait.Builder wait, int ownSteps) {

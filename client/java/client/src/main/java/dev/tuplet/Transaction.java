@@ -27,15 +27,26 @@ public final class Transaction extends Reads {
     /** Null if the run waits. */
     final TupletException conflict;
 
-    /** The template of a read or take that waits, or null. */
-    final transient Template<?> missing;
+    /** The template of a read, a take or an increment that waits, or null. */
+    final transient Object missing;
 
-    Discarded(TupletException conflict, Template<?> missing) {
+    /** Its place in a wait queue. If that is empty, it waits until one of its checks fails. */
+    final ByteString place;
+
+    Discarded(TupletException conflict) {
+      this(conflict, null, ByteString.EMPTY);
+    }
+
+    Discarded(TupletException conflict, Object missing, ByteString place) {
       super("the transaction runs again; do not catch this", null, false, false);
       this.conflict = conflict;
       this.missing = missing;
+      this.place = place;
     }
   }
+
+  /** The leader plans all earlier takes again for each read, so more would only time out. */
+  private static final int TAKEN_MAX = 10_000;
 
   final dev.tuplet.v1.Transaction.Builder encoded;
   final List<ByteString> checks = new ArrayList<>();
@@ -54,17 +65,25 @@ public final class Transaction extends Reads {
   /** For each change, the template or the tuple that is its condition, or null. */
   private final List<Object> conditions = new ArrayList<>();
 
-  Transaction(Space space, long id, int conflicts) {
+  Transaction(Space space, long id, int conflicts, ByteString place) {
     this.space = space;
     encoded = dev.tuplet.v1.Transaction.newBuilder().setId(id).setConflicts(conflicts);
+    encoded.setPlace(place);
   }
 
-  /** Returns a match without removing it. Without one, waits like {@link #retry}. */
+  /**
+   * Returns a match without removing it. If there is none, or earlier waiters get it, discards this
+   * run and waits in a wait queue. The function runs again when its turn comes, or when something
+   * changes that it has read without waiting. In a worker, the job waits without its worker, and
+   * its handler later runs again from the start.
+   */
   public <T extends Record> T read(Template<T> template) {
-    return readIfExists(template).orElseThrow(() -> discard(null, template));
+    var answer = find(template, limitedTo(1).setWillWait(true));
+    if (answer.getFoundCount() == 0) throw waitFor(template, answer.getPlace());
+    return decode(template, answer).get(0);
   }
 
-  /** Returns a match, and removes it at the commit. Without one, waits like {@link #retry}. */
+  /** Returns a match, and removes it at the commit. Without one, waits like {@link #read}. */
   public <T extends Record> T take(Template<T> template) {
     return takeMany(template, 1, 1).get(0);
   }
@@ -74,30 +93,51 @@ public final class Transaction extends Reads {
     return takeMany(template, 0, 1).stream().findFirst();
   }
 
-  /** Takes up to {@code limit} matches. Waits like {@link #retry} until there are {@code min}. */
+  /** Takes all matches. Fails with {@code REQUEST_TOO_LARGE} if there are more than 10,000. */
+  public <T extends Record> List<T> takeMany(Template<T> template) {
+    return takeAtLeast(template, 0);
+  }
+
+  /** Like {@link #takeMany(Template)}, but waits like {@link #read} for {@code min} matches. */
+  public <T extends Record> List<T> takeAtLeast(Template<T> template, int min) {
+    var tuples = takeMany(template, min, LIMIT_MAX);
+    for (var more = tuples; !more.isEmpty(); ) {
+      more = takeMany(template, 0, LIMIT_MAX);
+      tuples.addAll(more);
+      if (tuples.size() > TAKEN_MAX)
+        throw new TupletException(
+            "REQUEST_TOO_LARGE", "more than 10,000 tuples match", "Pass a limit.", true);
+    }
+    return tuples;
+  }
+
+  /** Takes up to {@code limit} matches. Waits like {@link #read} until it gets {@code min}. */
   public <T extends Record> List<T> takeMany(Template<T> template, int min, int limit) {
     if (min < 0 || min > limit)
       throw new IllegalArgumentException("min must be 0 to " + limit + ", got " + min);
     var tuples = new ArrayList<T>();
     // An answer can end early, because of its size or a preferred alternative.
     do {
-      var answer = find(template, limitedTo(limit - tuples.size()).setForTake(true));
+      var request = limitedTo(limit - tuples.size()).setForTake(true);
+      var answer = find(template, request.setMin(min - tuples.size()).setWillWait(min > 0));
       if (answer.getFoundCount() > 0) add(Change.newBuilder().setTake(answer.getCheck()), null);
-      else if (min > 0) throw discard(null, template);
+      else if (min > 0) throw waitFor(template, answer.getPlace());
       tuples.addAll(decode(template, answer));
     } while (tuples.size() < min);
     return tuples;
   }
 
   /**
-   * Discards this run, and runs the function again when something that it has read changes. In a
-   * worker, the job waits without its worker, and its handler later runs again from the start.
+   * Discards this run, and runs the function again when something that it has read changes. A job
+   * waits without its worker, as in {@link #read}. But there is no wait queue: a change wakes all
+   * such transactions, so prefer {@link #read}, {@link #take} or {@link #incrementOrWait} if many
+   * compete.
    *
    * @return never. The type allows {@code tx.get(type, key).orElseGet(tx::retry)}
    */
   public <V> V retry() {
     checkOpen();
-    if (!checks.isEmpty()) throw discard(null, null);
+    if (!checks.isEmpty()) throw waitFor(null, ByteString.EMPTY);
     throw TupletException.invalid(
         "the transaction has read nothing, so it would wait forever", "Read first.");
   }
@@ -136,7 +176,12 @@ public final class Transaction extends Reads {
    * }</pre>
    */
   public void increment(Template<?> template, String field, Number delta) {
-    add(incrementing(template, field, delta), template);
+    add(incrementing(template, field, delta, false), template);
+  }
+
+  /** Like {@link #increment}, but without a match, waits for its turn like {@link #read}. */
+  public void incrementOrWait(Template<?> template, String field, Number delta) {
+    add(incrementing(template, field, delta, true), template);
   }
 
   /**
@@ -158,10 +203,11 @@ public final class Transaction extends Reads {
     return Change.newBuilder().setDelete(delete);
   }
 
-  static Change.Builder incrementing(Template<?> template, String field, Number delta) {
+  static Change.Builder incrementing(
+      Template<?> template, String field, Number delta, boolean willWait) {
     if (field.contains("."))
       throw new IllegalArgumentException("cannot increment the nested field " + field);
-    var increment = Increment.newBuilder().setTemplate(template.unsorted());
+    var increment = Increment.newBuilder().setTemplate(template.unsorted()).setWillWait(willWait);
     increment.setFieldIndex(Integer.parseInt(template.path(field))).setDelta(Values.encode(delta));
     return Change.newBuilder().setIncrement(increment);
   }
@@ -187,10 +233,10 @@ public final class Transaction extends Reads {
     request.setField(field, encoded.build());
     try {
       var reply = Sender.join(space.send(request, Duration.ZERO, space.sender.timeout));
-      checks.add(checkOf(reply));
+      if (!checkOf(reply).isEmpty()) checks.add(checkOf(reply));
       return reply;
     } catch (TupletException error) {
-      if (TupletException.has(error, "CONFLICT")) throw discard(error, null);
+      if (TupletException.has(error, "CONFLICT")) throw discard(new Discarded(error));
       throw explain(error);
     }
   }
@@ -207,9 +253,14 @@ public final class Transaction extends Reads {
     conditions.add(condition);
   }
 
-  private Discarded discard(TupletException conflict, Template<?> missing) {
-    discarded = new Discarded(conflict, missing);
-    return discarded;
+  /** Discards this run, so that it waits. */
+  Discarded waitFor(Object missing, ByteString place) {
+    return discard(new Discarded(null, missing, place));
+  }
+
+  private Discarded discard(Discarded why) {
+    discarded = why;
+    return why;
   }
 
   private void checkOpen() {

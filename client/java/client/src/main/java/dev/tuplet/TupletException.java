@@ -2,6 +2,7 @@ package dev.tuplet;
 
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
+import com.google.protobuf.ByteString;
 import com.google.protobuf.InvalidProtocolBufferException;
 import com.google.rpc.ErrorInfo;
 import com.google.rpc.RetryInfo;
@@ -11,6 +12,7 @@ import java.io.InputStreamReader;
 import java.io.UncheckedIOException;
 import java.lang.System.Logger.Level;
 import java.nio.charset.StandardCharsets;
+import java.util.Base64;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -35,6 +37,9 @@ public final class TupletException extends RuntimeException {
 
   /** The position of the change of a transaction that has failed, or -1. */
   int change = -1;
+
+  /** With MUST_WAIT: the place of the transaction in a wait queue. */
+  ByteString place = ByteString.EMPTY;
 
   final String text;
   private final String reason;
@@ -100,7 +105,7 @@ public final class TupletException extends RuntimeException {
 
   /** Whether the claim of a completion continues after this error. */
   static boolean leavesClaim(Throwable error) {
-    return has(error, "CONFLICT", "CONDITION_FAILED", "KEY_EXISTS", "TUPLE_BUSY");
+    return has(error, "CONFLICT", "CONDITION_FAILED", "MUST_WAIT", "KEY_EXISTS", "TUPLE_BUSY");
   }
 
   static boolean has(Throwable error, String... reasons) {
@@ -111,6 +116,7 @@ public final class TupletException extends RuntimeException {
   TupletException as(String reason, boolean definite) {
     var error = new TupletException(reason, text, fix, definite);
     error.change = change;
+    error.place = place;
     return error.about(condition);
   }
 
@@ -153,6 +159,7 @@ public final class TupletException extends RuntimeException {
   static TupletException of(Status status) {
     var reason = "INTERNAL";
     var field = "";
+    var place = "";
     long retryAfterMs = 0;
     try {
       for (var detail : status.getDetailsList()) {
@@ -160,6 +167,7 @@ public final class TupletException extends RuntimeException {
           var info = detail.unpack(ErrorInfo.class);
           reason = info.getReason();
           field = info.getMetadataOrDefault("field", "");
+          place = info.getMetadataOrDefault("place", "");
         }
         if (detail.is(RetryInfo.class))
           retryAfterMs = Values.duration(detail.unpack(RetryInfo.class).getRetryDelay()).toMillis();
@@ -171,6 +179,7 @@ public final class TupletException extends RuntimeException {
     if (reason.equals("UNKNOWN_FIELD") || reason.equals("ENUM_UNKNOWN")) reason = "NEEDS_UPGRADE";
     var error = new TupletException(reason, status.getMessage());
     error.retryAfterMs = retryAfterMs;
+    error.place = ByteString.copyFrom(Base64.getDecoder().decode(place));
     var change = CHANGE.matcher(field);
     if (change.find()) error.change = Integer.parseInt(change.group(1));
     return error;
