@@ -25,12 +25,23 @@ func tuple(fields ...*pb.Value) *pb.Tuple {
 	return &pb.Tuple{Fields: fields}
 }
 
+func equal(value *pb.Value) *pb.Matcher {
+	return &pb.Matcher{Kind: &pb.Matcher_Actual{Actual: value}}
+}
+
+func atLeast(value *pb.Value) *pb.Matcher {
+	return &pb.Matcher{Kind: &pb.Matcher_Range{Range: &pb.Range{Lower: &pb.Bound{Value: value}}}}
+}
+
+func pattern(matchers ...*pb.Matcher) *pb.Template {
+	return &pb.Template{Alternatives: []*pb.Pattern{{Matchers: matchers}}}
+}
+
 // orders matches ["order", id, item, amount].
 func orders() *pb.Template {
-	tag := &pb.Matcher{Kind: &pb.Matcher_Actual{Actual: text("order")}}
 	anyInt := &pb.Matcher{Kind: &pb.Matcher_Formal{Formal: pb.Kind_KIND_INT}}
 	anyString := &pb.Matcher{Kind: &pb.Matcher_Formal{Formal: pb.Kind_KIND_STRING}}
-	return &pb.Template{Alternatives: []*pb.Pattern{{Matchers: []*pb.Matcher{tag, anyInt, anyString, anyInt}}}}
+	return pattern(equal(text("order")), anyInt, anyString, anyInt)
 }
 
 // stockDefinition declares ["stock", item, left], with one tuple for each item.

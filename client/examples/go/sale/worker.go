@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/base64"
 	"log"
 	"math/rand"
 	"sync"
@@ -18,6 +19,7 @@ import (
 // A handler passes tx to each read, and returns a report that completes or suspends the job.
 // It runs again after a conflict, so it must have no side effects. If it returns an error, or the
 // server rejects a change (CONDITION_FAILED, KEY_EXISTS), the job fails, and is retried later.
+// If an increment must wait, the job waits for its turn.
 type handler func(ctx context.Context, grid pb.GridServiceClient, job *pb.Assignment, tx *pb.Transaction) (*pb.Report, error)
 
 // A worker runs the jobs of one stream as transactions.
@@ -79,14 +81,29 @@ func (w *worker) transact(job *pb.Assignment) error {
 	// Older transactions go first, so all attempts have the same id.
 	id := uint64(time.Now().UnixMilli()*1024 + rand.Int63n(1024))
 	for conflicts := uint32(0); ; conflicts++ {
-		report, err := w.handle(w.stream.Context(), w.grid, job, &pb.Transaction{Id: id, Conflicts: conflicts})
+		// With its place, a job that has waited gets what is reserved for it.
+		tx := &pb.Transaction{Id: id, Conflicts: conflicts, Place: job.Stored.Job.GetPlace()}
+		report, err := w.handle(w.stream.Context(), w.grid, job, tx)
 		if err == nil {
 			err = w.report(report)
+		}
+		if reason(err) == "MUST_WAIT" {
+			err = w.wait(job, tx.Checks, details(err).Metadata["place"])
 		}
 		if reason(err) != "CONFLICT" {
 			return err
 		}
 	}
+}
+
+// wait suspends a job until its turn comes, or until something changes that it has read.
+func (w *worker) wait(job *pb.Assignment, checks [][]byte, encodedPlace string) error {
+	place, err := base64.StdEncoding.DecodeString(encodedPlace)
+	if err != nil {
+		return err
+	}
+	wait := &pb.Settlement_WaitFor{WaitFor: &pb.Wait{Checks: checks, Place: place}}
+	return w.report(&pb.Report{Settle: &pb.Settlement{Claim: job.Claim, Action: wait}})
 }
 
 // report sends a report, again if the server asks for that, and returns its outcome.
@@ -122,10 +139,14 @@ func isTemporary(err error) bool {
 
 // reason returns Tuplet's name for an error, or "".
 func reason(err error) string {
+	return details(err).GetReason()
+}
+
+func details(err error) *errdetails.ErrorInfo {
 	for _, detail := range status.Convert(err).Details() {
 		if info, ok := detail.(*errdetails.ErrorInfo); ok {
-			return info.Reason
+			return info
 		}
 	}
-	return ""
+	return nil
 }
