@@ -17,7 +17,7 @@ import tuplet.testing
 # These arguments have the same names in the SDK, in snake case and in seconds.
 OPTIONS = """sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs retry
     concurrency maxCrashes deadlineMs batch batchWaitMs offlineTimeoutMs retryInMs limit
-    together min maxDelayMs orderBy descending cursor""".split()
+    together min maxDelayMs orderBy descending cursor wait""".split()
 
 # What each command has created, and its task.
 objects, tasks = {}, {}
@@ -45,7 +45,13 @@ class Command(dict):
 
 
 def template_of(fields):
-    return [{"?": Any, "...": ...}.get(field, field) for field in fields]
+    return [matcher_of(field) for field in fields]
+
+
+def matcher_of(field):
+    if str(field).startswith(">="):
+        return tuplet.at_least(int(field[2:]))
+    return {"?": Any, "...": ...}.get(field, field)
 
 
 def emit(**message):
@@ -168,6 +174,7 @@ OPERATIONS = {
     "get": lambda c, on: on.space.get(c.tag, c.key),
     "getMany": lambda c, on: on.space.get_many(c.tag, c["keys"]),
     "delete": lambda c, on: on.space.delete(c.tag, c.key),
+    "increment": lambda c, on: on.space.increment(c.template, c.field, c.delta, **c.options),
     "count": lambda c, on: on.space.count(c.template),
     "cancel": lambda c, on: on.space.cancel(c.template),
     "jobs.redrive": lambda c, on: on.space.jobs.redrive(c.template),
@@ -191,7 +198,7 @@ OPERATIONS = {
     "tx.writeMany": change(lambda c, tx: tx.write_many(c.tuples)),
     "tx.put": change(lambda c, tx: tx.put(c.tuple, **c.options)),
     "tx.delete": change(lambda c, tx: tx.delete(c.tag, c.key)),
-    "tx.increment": change(lambda c, tx: tx.increment(c.template, c.field, c.delta)),
+    "tx.increment": change(lambda c, tx: tx.increment(c.template, c.field, c.delta, **c.options)),
     "tx.complete": change(lambda c, tx: tx.complete(objects[c.claim])),
     "schedules.set": lambda c, on: on.space.schedules.set(
         c.name, c.cron or c.everyMs / 1000, c.tuple

@@ -4,6 +4,7 @@ import { faultFeatures } from './cases/faults.ts';
 import { gridFeatures } from './cases/grid.ts';
 import { proxyFeatures } from './cases/proxies.ts';
 import { transactionFeatures } from './cases/transactions.ts';
+import { waitQueueFeatures } from './cases/wait-queues.ts';
 import { workerFeatures } from './cases/workers.ts';
 import { workflowFeatures } from './cases/workflows.ts';
 import type { Features } from './fixture.ts';
@@ -12,6 +13,7 @@ export const features: Features = {
   ...callFeatures,
   ...gridFeatures,
   ...transactionFeatures,
+  ...waitQueueFeatures,
   ...workerFeatures,
   ...workflowFeatures,
   ...faultFeatures,

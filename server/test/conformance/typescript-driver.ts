@@ -69,7 +69,7 @@ interface Created {
 const optionNames =
   `sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs
   concurrency maxCrashes deadlineMs batchWaitMs offlineTimeoutMs retryInMs retry limit
-  together min maxDelayMs orderBy descending cursor`.split(/\s+/);
+  together min maxDelayMs orderBy descending cursor wait`.split(/\s+/);
 
 const objects = new Map<number | undefined, Partial<Created>>();
 /** The commands of each run. */
@@ -88,7 +88,10 @@ function until({ until: ms }: Command): { until: Date } | undefined {
 }
 
 function toTemplate(fields: Tuple): Tuple {
-  return fields.map((field) => ({ '?': t.any, '...': t.rest })[field] ?? field) as Tuple;
+  return fields.map((field) => {
+    if (String(field).startsWith('>=')) return t.atLeast(Number(String(field).slice(2)));
+    return { '?': t.any, '...': t.rest }[field] ?? field;
+  }) as Tuple;
 }
 
 /** Returns the signal that the command `abort` aborts. */
@@ -131,6 +134,11 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   get: (c, { space }) => space.get(c.tag, c.key),
   getMany: (c, { space }) => space.getMany(c.tag, c.keys),
   delete: (c, { space }) => space.delete(c.tag, c.key),
+  increment: (c, { space }) =>
+    space.increment(toTemplate(c.template), c.field, c.delta, {
+      ...options(c),
+      signal: abortable(c),
+    }),
   count: (c, { space }) => space.count(toTemplate(c.template)),
   cancel: (c, { space }) =>
     c.tupleId ? space.cancel(c.tupleId).then(Number) : space.cancel(toTemplate(c.template)),
@@ -169,7 +177,7 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   'tx.writeMany': (c, { tx }) => tx.writeMany(c.tuples),
   'tx.put': (c, { tx }) => tx.put(c.tuple, options(c)),
   'tx.delete': (c, { tx }) => tx.delete(c.tag, c.key),
-  'tx.increment': (c, { tx }) => tx.increment(toTemplate(c.template), c.field, c.delta),
+  'tx.increment': (c, { tx }) => tx.increment(toTemplate(c.template), c.field, c.delta, options(c)),
   'tx.complete': (c, { tx }) => tx.complete((objects.get(c.claim) as Created).claim),
   'schedules.set': (c, { space }) =>
     space.schedules.set(c.name, c.cron ?? { every: c.everyMs }, c.tuple),

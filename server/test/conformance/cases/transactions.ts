@@ -6,20 +6,20 @@ import { allowMistake, done, type Features, type Fixture, job, template } from '
 
 const pens = { tag: 'stock', key: 'pen' };
 const stocks = { template: ['stock', '...'] };
-const stock = (count: number) => ['stock', 'pen', count] as const;
+export const stock = (count: number) => ['stock', 'pen', count] as const;
 const seat = ['seat', 7] as const;
 /** A driver catches ordinary exceptions with `catch`. That must not swallow a wait or a conflict. */
 const anySeat = { template: ['seat', '?'], catch: true };
 
 /** Connects a client, and stores the stock of pens under a unique key. */
-async function connectWithStock(f: Fixture, count: number): Promise<Remote> {
+export async function connectWithStock(f: Fixture, count: number): Promise<Remote> {
   await f.space.define('stock', { key: 1, unique: true });
   await f.space.put(stock(count));
   return f.connect();
 }
 
 /** Sends a command that has a transaction, with `body` as its function. */
-function transact(
+export function transact(
   on: Remote,
   body: (tx: RemoteRun) => Promise<unknown>,
   op = 'transact',

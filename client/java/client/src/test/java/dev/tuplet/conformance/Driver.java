@@ -256,6 +256,14 @@ public final class Driver {
       }
       case "definitions" -> space.definitions().stream().map(Driver::describe).toList();
       case "delete" -> space.delete(c.get("tag"), c.get("key"));
+      case "increment" -> {
+        var field = c.text("field");
+        long delta = c.number("delta");
+        if (c.has("wait")) yield space.incrementOrWait(c.template(), field, delta);
+        yield c.has("waitMs")
+            ? space.incrementOrWait(c.template(), field, delta, c.time("waitMs"))
+            : space.increment(c.template(), field, delta);
+      }
       case "cancel" -> space.cancel(c.template());
       case "jobs.redrive" -> space.jobs().redrive(c.template());
       case "jobs.stop" -> space.jobs().stop(c.template(), c.text("reason"));
@@ -313,6 +321,7 @@ public final class Driver {
     if (c.has("unique")) result = result.unique();
     if (c.has("ordered")) result = result.ordered();
     if (c.has("fair")) result = result.fair();
+    if (c.has("overtake")) result = result.overtake((Boolean) c.get("overtake"));
     if (c.has("priority")) result = result.priority(c.text("priority"));
     if (c.has("version")) result = result.version((int) c.number("version"));
     Command weights = c.part("weights"), running = c.part("concurrency"), rate = c.part("rate");
@@ -348,7 +357,10 @@ public final class Driver {
       case "tx.writeMany" -> tx.writeMany(toTuples(c.get("tuples")));
       case "tx.put" -> tx.put(c.write());
       case "tx.delete" -> tx.delete(c.get("tag"), c.get("key"));
-      case "tx.increment" -> tx.increment(c.template(), c.text("field"), c.number("delta"));
+      case "tx.increment" -> {
+        if (c.has("wait")) tx.incrementOrWait(c.template(), c.text("field"), c.number("delta"));
+        else tx.increment(c.template(), c.text("field"), c.number("delta"));
+      }
       case "tx.complete" -> tx.complete((Claim<?>) objects.get(c.number("claim")));
       case "tx.retry" -> tx.retry();
       case "tx.read" -> {
@@ -361,7 +373,9 @@ public final class Driver {
         return tx.takeIfExists(c.template());
       }
       case "tx.takeMany" -> {
-        return tx.takeMany(c.template(), c.has("min") ? (int) c.number("min") : 0, c.limit());
+        int min = c.has("min") ? (int) c.number("min") : 0;
+        if (c.has("limit")) return tx.takeMany(c.template(), min, c.limit());
+        return min > 0 ? tx.takeAtLeast(c.template(), min) : tx.takeMany(c.template());
       }
       default -> {
         return read(c, tx);
@@ -493,8 +507,13 @@ public final class Driver {
   }
 
   private static Template<Tuple> toTemplate(Object fields) {
-    var matchers = Map.<Object, Object>of("?", Match.any(), "...", Match.rest());
-    return Template.of(((List<?>) fields).stream().map(f -> matchers.getOrDefault(f, f)).toArray());
+    return Template.of(((List<?>) fields).stream().map(Driver::toMatcher).toArray());
+  }
+
+  private static Object toMatcher(Object field) {
+    if (field instanceof String text && text.startsWith(">="))
+      return Match.atLeast(Long.parseLong(text.substring(2)));
+    return Map.<Object, Object>of("?", Match.any(), "...", Match.rest()).getOrDefault(field, field);
   }
 
   private static void print(Object... entries) {
