@@ -6,7 +6,7 @@ import { allowMistake, done, type Features, type Fixture, job, template } from '
 
 const pens = { tag: 'stock', key: 'pen' };
 const stocks = { template: ['stock', '...'] };
-export const stock = (count: number) => ['stock', 'pen', count] as const;
+export const stock = (count: number): readonly [string, string, number] => ['stock', 'pen', count];
 const seat = ['seat', 7] as const;
 /** A driver catches ordinary exceptions with `catch`. That must not swallow a wait or a conflict. */
 const anySeat = { template: ['seat', '?'], catch: true };
