@@ -58,7 +58,7 @@ export function optionsText(definition: Definition): string {
     concurrency?.perKey && `--concurrency-per-key ${concurrency.perKey}`,
     rate?.total && `--rate ${rate.total}`,
     rate?.perKey && `--rate-per-key ${rate.perKey}`,
-    definition.split === false && '--no-split',
+    definition.overtake === false ? '--no-overtake' : definition.split === false && '--no-split',
   ]
     .filter(Boolean)
     .join(' ');

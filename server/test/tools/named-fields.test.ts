@@ -84,4 +84,6 @@ test('commands use names, and `define`, `apply` and an export keep the fields', 
   t.deepEqual(await to.space('default').definitions(), await from.space('default').definitions());
   t.is(await to.space('default').sum(['seat', m.rest], 2), 8);
   t.regex(await run('define', 'seat', '--reset'), / 3 +--fields 'id:int,.*null'$/);
+  await run('define', 'gpus', '--no-overtake');
+  t.regex(await run('define', 'gpus', '--key', '1'), / 2 +--key 1 --no-overtake$/);
 });

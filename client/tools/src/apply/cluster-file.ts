@@ -151,6 +151,7 @@ const definition = settingsOf<Omit<Definition, 'version'>>({
   weights: mapOf(parsed(parseCount(1))),
   priority: field,
   split: flag,
+  overtake: flag,
   concurrency: limitsOf(parsed(parseCount(1, 2 ** 32 - 1))),
   rate: limitsOf(parsed(parseRate)),
 });

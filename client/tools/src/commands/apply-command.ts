@@ -34,8 +34,8 @@ maxReaderBytes, keepDone, maxDoneBytes, maxErrors, tupleBytesMax, like and toget
 omits is left unchanged, and no space, role or user is deleted. Only the quotas, the history and the definitions
 of a space can be changed. If any other setting differs, the command reports the line and changes nothing.
 
-A definition can have fields, key, unique, ordered, fair, weights, priority, concurrency, rate and split: see
-\`tuplet define\`. It replaces all options of its tag, including the fields, and gets the next version.
+A definition can have fields, key, unique, ordered, fair, weights, priority, concurrency, rate, split and overtake:
+see \`tuplet define\`. It replaces all options of its tag, including the fields, and gets the next version.
 \`mail: {}\` makes a tag plain.
 ${examples(
   'apply -f cluster.yaml --dry-run       # only show the changes',

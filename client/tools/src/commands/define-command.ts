@@ -28,7 +28,8 @@ import { parseTuple } from '../language/language.ts';
 import { parseFields } from '../language/named.ts';
 
 /** What the operator has named. 0, false and an empty text remove an option. */
-interface Changes extends Pick<Definition, 'fields' | 'unique' | 'ordered' | 'fair' | 'split'> {
+interface Changes
+  extends Pick<Definition, 'fields' | 'unique' | 'ordered' | 'fair' | 'split' | 'overtake'> {
   readonly key?: readonly Field[];
   readonly weight?: Readonly<Record<string, number>>;
   readonly priority?: Field | false;
@@ -41,7 +42,7 @@ interface Changes extends Pick<Definition, 'fields' | 'unique' | 'ordered' | 'fa
 
 const changeNames = [
   ...['fields', 'key', 'unique', 'ordered', 'fair', 'weight', 'priority', 'split', 'reset'],
-  ...['concurrency', 'concurrencyPerKey', 'rate', 'ratePerKey'],
+  ...['overtake', 'concurrency', 'concurrencyPerKey', 'rate', 'ratePerKey'],
 ];
 
 const help = `
@@ -84,6 +85,8 @@ export function addDefine(program: Command): void {
     .option('--priority <field>', 'jobs with a higher number in this field run first', parseField)
     .option('--split', 'let a busy or large tag split across partitions by key')
     .option('--no-split', 'keep the tag in one partition; merges it if it has split')
+    .option('--overtake', 'let a waiter pass an earlier one that asks for more than there is')
+    .option('--no-overtake', 'serve waiters strictly in order; implies --no-split')
     .option('--concurrency <count>', 'how many jobs can run at the same time', parseCount(0))
     .option('--concurrency-per-key <count>', 'the same for each key', parseCount(0))
     .option('--rate <rate>', 'how many jobs can start within any period, such as 5/s', rate)
@@ -147,7 +150,7 @@ function changed(present: Definition, changes: Changes): Definition {
       key: present.key && [present.key].flat().map((field) => nameOf(present, field)),
       priority: present.priority && nameOf(present, present.priority),
     });
-  const { fields, key, unique, ordered, fair, priority, split } = {
+  const { fields, key, unique, ordered, fair, priority, split, overtake } = {
     ...present,
     ...named,
     ...changes,
@@ -162,6 +165,7 @@ function changed(present: Definition, changes: Changes): Definition {
     weights: Object.fromEntries(weights.filter(([, weight]) => weight !== 1)),
     priority: priority === false ? undefined : priority,
     split,
+    overtake,
     concurrency: changedLimits(present.concurrency, changes.concurrency, changes.concurrencyPerKey),
     rate: changedLimits(present.rate, changes.rate, changes.ratePerKey),
   });
