@@ -14,6 +14,10 @@ export class SetMap<Key, Value> {
     return this.#sets.get(key) ?? none;
   }
 
+  keys(): Iterable<Key> {
+    return this.#sets.keys();
+  }
+
   first(key: Key): Value | undefined {
     return this.#sets.get(key)?.values().next().value;
   }

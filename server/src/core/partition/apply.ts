@@ -37,6 +37,10 @@ import { handedTuple } from './jobs/described.ts';
 import { resolve } from './jobs/effects.ts';
 import {
   admitsTake,
+  buryJobs,
+  waitAgain,
+  waitExists,
+  wakeJob,
   cancelJob,
   claimJob,
   confirmTake,
@@ -50,14 +54,13 @@ import {
 } from './jobs/job-life.ts';
 import { jobWork } from './jobs/job-work.ts';
 import { removeLost } from './jobs/lost-tuples.ts';
-import { sendMatches } from './jobs/waits.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
 import { type ChangeResult, handedBytes, resultBytes } from './sessions/sessions.ts';
 import { setClock } from './set-clock.ts';
 import { deliver, settle, stepsRejection } from './settle.ts';
 import { applyClose } from './splits/close.ts';
-import { forward, sendUnmatched } from './splits/forward.ts';
-import { applyMerge, returnMessages } from './splits/merge.ts';
+import { forward } from './splits/forward.ts';
+import { applyMerge } from './splits/merge.ts';
 import { applySplit } from './splits/split.ts';
 import type { SplitParts } from './splits/split-parts.ts';
 import { batches } from './store/batches.ts';
@@ -103,10 +106,16 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
       return applyCancel(state, command);
     case 'change-jobs':
       return { kind: 'changed', ...changeJobs(state, command) };
-    case 'match': {
-      const send = command.tuples.length > 0 ? sendMatches : sendUnmatched; // A2, A4
-      return { kind: send(state, command) ? 'done' : 'miss' };
-    }
+    case 'wake': // A2
+      for (const job of command.jobs)
+        if (waitExists(state, job)) wakeJob(state, state.tuples.rowOf(job.tuple));
+      return { kind: 'done' };
+    case 'wait-again': // A3
+      waitAgain(state, command);
+      return { kind: 'done' };
+    case 'bury':
+      buryJobs(state, command.tuples);
+      return { kind: 'done' };
     case 'renew':
       return applyRenew(state, command);
     case 'unchanged':
@@ -126,8 +135,7 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
       deliver(state, command);
       return { kind: 'done' };
     case 'delivered': // D1
-      if (command.hasMerged) returnMessages(state, command.to, command.number);
-      else state.outbox.delivered(command.to, command.number);
+      state.outbox.delivered(command.to, command.number);
       return { kind: 'done' };
     case 'give-back':
       giveBack(state);
@@ -337,7 +345,7 @@ function applyReader(state: PartitionParts, command: ReaderCommand): Outcome {
     if (reader?.options.id !== change.id) return { kind: 'done' };
     if (partition !== state.partition) state.outbox.add(partition, { space, tuples });
     else
-      for (const tuple of forward(state, partition, { space, tuples }))
+      for (const tuple of forward(state, { space, tuples }))
         writeTuple(state, space, tuple);
   }
   // The counter of sessions never repeats a number, not even after a restore.
@@ -381,8 +389,7 @@ function applyDropSpace(state: PartitionParts, command: DropSpaceCommand): Outco
   if (state.preparation?.space === command.space) state.preparation = undefined;
   state.readers.drop(command.space);
   state.waits.drop(command.space);
-  for (const { attempt, wait } of state.intents.inSpace(command.space))
-    resolve(state, present(attempt ?? wait, 'an intent must have a name'), false);
+  for (const { attempt } of state.intents.inSpace(command.space)) resolve(state, attempt, false);
   state.finished.drop(command.space);
   const [batch = []] = batches(limits, droppedRows(state, command.space), (row) =>
     jobWork(state, row),

@@ -20,7 +20,7 @@ import type {
 import type { GridParts } from './grid/definitions.ts';
 import { encodeKey } from './grid/key-checks.ts';
 import { jobsWork, jobWork } from './jobs/job-work.ts';
-import { isStepCheck, stepOfWait } from './jobs/steps.ts';
+import { bytesOfWait, isStepCheck, stepOfWait } from './jobs/steps.ts';
 import { templateOf } from './jobs/wait-table.ts';
 import type { Row } from './store/rows.ts';
 import { tupleWork, visitWork } from './store/work-meter.ts';
@@ -157,16 +157,13 @@ function claimWork(state: GridParts, space: SpaceId, claim: SettledClaim): numbe
     return tupleWork + state.jobs.of(row).steps.length * visitWork;
   const ended = jobWork(state, row);
   if (settlement.kind !== 'wait') return ended;
-  const requests = settlement.partitions.length * (tupleWork + settlement.template.length);
+  const requests = settlement.partitions.length * (tupleWork + bytesOfWait(settlement));
   return Math.max(ended + requests, stepCheckWork(state, row, stepOfWait(settlement)));
 }
 
 /** The work of a message from another partition. */
 export function messageWork(state: GridParts, { tuples, resolution, wait }: OutboxMessage): number {
-  if (wait?.kind === 'matches' || wait?.kind === 'unmatched')
-    return jobsWork(state, [wait.job.tuple]);
-  const name = resolution?.attempt ?? (wait?.kind === 'end' ? wait.job : undefined);
-  const effects = (name && state.intents.get(name)?.effects) ?? [];
+  const effects = (resolution && state.intents.get(resolution.attempt)?.effects) ?? [];
   return (
     sum(
       state,

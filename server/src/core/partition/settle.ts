@@ -15,7 +15,7 @@ import type { SettledResult } from '../../schema/gen/results.ts';
 import type { GridParts } from './grid/definitions.ts';
 import { resolve } from './jobs/effects.ts';
 import {
-  awaitsTuples,
+  isWaiting,
   beginWait,
   canRevive,
   failJob,
@@ -27,8 +27,7 @@ import {
   reviveJob,
 } from './jobs/job-life.ts';
 import { changedStep, isStepCheck, stepOfWait, stepsProblem, withStep } from './jobs/steps.ts';
-import { receiveWaitMessage, wakeWait } from './jobs/waits.ts';
-import { forward } from './splits/forward.ts';
+import { forward, receiveWait } from './splits/forward.ts';
 import type { SplitParts } from './splits/split-parts.ts';
 import { endOf } from './store/deadlines.ts';
 import { noRow, type Row } from './store/rows.ts';
@@ -106,7 +105,7 @@ function settleOne(state: SettleParts, space: SpaceId, claimed: SettledClaim): b
   if (row === noRow) return false;
   if (state.tuples.rows.isClaimed(row)) settleClaimed(state, row, settlement);
   else if (settlement.kind !== 'release') return false;
-  else if (awaitsTuples(state, row)) redriveWait(state, row);
+  else if (isWaiting(state, row)) redriveWait(state, row);
   else if (canRevive(state, row)) reviveJob(state, row, settlement.retryMs);
   else return false;
   return true;
@@ -152,7 +151,7 @@ function rowWith(state: SettleParts, space: SpaceId, { tuple, revision }: ClaimK
 }
 
 /**
- * D1: ends intents, continues waits, and writes the events of named readers. Skips outbox messages that are already
+ * D1: ends intents, stores waits, and writes the events of named readers. Skips outbox messages that are already
  * applied, because the sender repeats them until it gets a confirmation.
  */
 export function deliver(state: SettleParts, { from, outboxMessages }: DeliverCommand): void {
@@ -162,13 +161,10 @@ export function deliver(state: SettleParts, { from, outboxMessages }: DeliverCom
     state.outbox.receive(from, number);
     if (state.dropped.has(space)) continue;
     // M8: the message was for an earlier partition with this number.
-    if (layout < (state.family.birth?.layout ?? 0) && !isForwarded) {
-      if (wait?.kind === 'request') wakeWait(state, wait);
-      continue;
-    }
-    for (const tuple of forward(state, from, message)) writeTuple(state, space, tuple);
+    if (layout < (state.family.birth?.layout ?? 0) && !isForwarded) continue;
+    for (const tuple of forward(state, message)) writeTuple(state, space, tuple);
     if (resolution !== undefined)
       resolve(state, resolution.attempt, resolution.commits, resolution.timestampMs);
-    if (wait !== undefined) receiveWaitMessage(state, from, wait);
+    if (wait !== undefined) receiveWait(state, wait);
   }
 }

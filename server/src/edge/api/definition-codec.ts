@@ -92,7 +92,9 @@ export function definitionOf(message: contract.Definition | null): Definition {
         : namedPathOf(fields, message.priorityField, 'definition.priority_field'),
     total: limitOf(concurrency?.total, rate?.total, 'definition.rate.total'),
     perKey: limitOf(concurrency?.perKey, rate?.perKey, 'definition.rate.per_key'),
-    forbidsSplit: message.forbidsSplit || undefined,
+    // No partition could know the first waiter of a tag that has split.
+    forbidsSplit: message.forbidsSplit || message.forbidsOvertaking || undefined,
+    forbidsOvertaking: message.forbidsOvertaking || undefined,
     version: message.version || 1,
     salt: crypto.getRandomValues(new Uint32Array(1))[0],
   };
@@ -219,6 +221,7 @@ export function definitionMessage(definition: Definition): contract.DefinitionIn
     concurrency: { total: total.atOnce, perKey: perKey.atOnce },
     rate: { total: rateMessage(total), perKey: rateMessage(perKey) },
     forbidsSplit: definition.forbidsSplit,
+    forbidsOvertaking: definition.forbidsOvertaking,
     version,
   };
 }

@@ -331,7 +331,6 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     kind: fc.constant('delivered'),
     to: partition,
     number: wide,
-    hasMerged: fc.constantFrom(true, undefined),
   }),
 };
 const entry: fc.Arbitrary<Entry> = fc.record({

@@ -1,10 +1,9 @@
-import { Fifo } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import { Charges } from '../../../base/call-memory.ts';
 import type { CallId, LogIndex, PartitionId, RouterId, Term, TupleId } from '../../../base/ids.ts';
-import type { StateLimits } from '../../../base/limits.ts';
+import { agesPerMs, type StateLimits } from '../../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
-import type { Command } from '../../../schema/gen/log.ts';
+import type { Command, Intent } from '../../../schema/gen/log.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { Indexes } from '../search/indexes.ts';
@@ -12,12 +11,12 @@ import { Queues } from '../search/queues/queues.ts';
 import { Search, type SearchQuery } from '../search/search.ts';
 import { Searches } from '../search/searches.ts';
 import { TupleMatcher } from '../search/tuple-matcher.ts';
-import { BlockedCalls } from './blocked-calls.ts';
-import { BusyTuples } from './busy-tuples.ts';
+import { Locks } from '../wait-queue/locks.ts';
+import { ParkedCalls } from '../wait-queue/parked-calls.ts';
+import { Reservations } from '../wait-queue/reservations.ts';
+import { WaitQueue } from '../wait-queue/wait-queue.ts';
 import { Conflicts } from './conflicts.ts';
-import { Holds } from './holds.ts';
 import { LoadSample } from './load-sample.ts';
-import { Locks } from './locks.ts';
 import { chargeOf } from './message-bytes.ts';
 import { OpenReads } from './open-reads.ts';
 import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
@@ -43,10 +42,10 @@ export class LeaderContext {
   readonly ports: LeaderPorts;
   readonly limits: StateLimits;
   readonly locks: Locks;
-  readonly busy: BusyTuples = new BusyTuples(this);
-  readonly blocked: BlockedCalls = new BlockedCalls(this);
+  readonly parked: ParkedCalls = new ParkedCalls();
+  readonly waitQueue: WaitQueue = new WaitQueue(this);
+  readonly reservations: Reservations = new Reservations(this);
   readonly openReads: OpenReads = new OpenReads(this);
-  readonly holds: Holds = new Holds(this);
   readonly conflicts: Conflicts = new Conflicts(this);
   readonly indexes: Indexes;
   /** Finds ready tuples. */
@@ -61,22 +60,24 @@ export class LeaderContext {
   /** The memory that calls hold at this leader. */
   readonly charges: Charges;
   readonly load: LoadSample;
-  /** Tuples that have become ready or unlocked. Waiting takes may get them. */
+  /** Tuples that are new, changed or released. Waiters may get them. */
   readonly freed: TupleId[] = [];
-  /** Calls that no longer need to wait. They are decided again when the pipeline has room. */
-  readonly awake: Fifo<() => void> = new Fifo();
+  /** T10: asks the home of an intent to abort it. */
+  wound: (intent: Intent) => void = () => {};
   /** Whether the entry of a definition is in flight. It can hold back tuples that are written after it. */
   isDefining = false;
   /** When the entries of `proposeLater` must be proposed. Infinity if there are none. */
   waitEndMs: number = Number.POSITIVE_INFINITY;
   readonly #waiting: [Command, Settle][] = [];
+  /** The changes that `keep` has charged. */
+  readonly #kept = new Set<ToLeader>();
   #serials = 0;
   /** Numbers of entries since this leader began. */
   #proposed = 0;
   #applied = 0;
-  /** Calls that wait until a number of entries are applied. */
-  readonly #afterEntries = new Fifo<readonly [count: number, run: () => void]>();
-  #paused: (readonly [untilMs: number, run: () => void])[] = [];
+  /** Stands for the last entry that was proposed. */
+  #lastSettle: Settle | undefined;
+  #lastAge = 0;
 
   constructor({ partition, epoch, state, ports }: LeaderOptions) {
     this.partition = partition;
@@ -107,24 +108,29 @@ export class LeaderContext {
     return this.#serials;
   }
 
+  /** Returns increasing ages, as of transactions that begin now. */
+  nextAge(): number {
+    this.#lastAge = Math.max(this.#lastAge + 1, this.ports.timestampMs() * agesPerMs);
+    return this.#lastAge;
+  }
+
   /** Appends an entry to the log. `settle` receives its outcome if this leader still leads. */
   propose(command: Command, settle: Settle): void {
     if (this.#waiting.length > 0) this.proposeWaiting();
+    this.#propose(command, settle);
+  }
+
+  #propose(command: Command, settle: Settle): void {
     this.#proposed += 1;
+    this.#lastSettle = settle;
     this.ports.propose(command, settle);
   }
 
   /** Call it when an entry of `propose` was applied. */
-  applied(): void {
+  applied(settle: Settle): void {
     this.#applied += 1;
-    for (
-      let next = this.#afterEntries.first();
-      next && next[0] <= this.#applied;
-      next = this.#afterEntries.first()
-    ) {
-      this.#afterEntries.shift();
-      this.busy.woken.push(next[1]);
-    }
+    if (this.#lastSettle === settle) this.#lastSettle = undefined;
+    this.parked.unpark(settle);
   }
 
   /** Whether an entry would not be the next one that is applied. */
@@ -134,21 +140,13 @@ export class LeaderContext {
 
   /** Calls `run` when the entries that are proposed so far are applied. That can be now. */
   afterEntriesInFlight(run: () => void): void {
-    if (this.#applied >= this.#proposed) run();
-    else this.#afterEntries.push([this.#proposed, run]);
-  }
-
-  /** Calls `run` in the first tick after a pause. */
-  later(pauseMs: number, run: () => void): void {
-    this.#paused.push([this.nowMs + pauseMs, run]);
+    if (this.#lastSettle === undefined) run();
+    else this.parked.park(this.#lastSettle, run, { age: Number.POSITIVE_INFINITY });
   }
 
   /** Whether any call waits for a tick. */
   get needsTicks(): boolean {
-    return (
-      this.#paused.length + this.busy.count + this.blocked.count + this.holds.count > 0 ||
-      this.openReads.needsTicks
-    );
+    return this.parked.needsTicks || this.reservations.count > 0 || this.openReads.needsTicks;
   }
 
   /** A search with the cheapest index for its states. */
@@ -177,14 +175,11 @@ export class LeaderContext {
     if (this.#waiting.length === waitingProposalsMax) this.proposeWaiting();
   }
 
-  /** Proposes the entries of `proposeLater` that have waited long enough, and ends waits for busy tuples. */
+  /** Proposes the entries of `proposeLater` that have waited long enough, and ends what has timed out. */
   tick(): void {
     const { nowMs } = this;
-    for (const [untilMs, run] of this.#paused) if (untilMs <= nowMs) this.awake.push(run);
-    this.#paused = this.#paused.filter(([untilMs]) => untilMs > nowMs);
-    this.busy.tick();
-    this.blocked.tick();
-    this.holds.tick();
+    this.parked.tick(nowMs);
+    this.reservations.tick(nowMs);
     this.openReads.tick();
     this.queues.tick();
     this.indexes.tick();
@@ -194,8 +189,7 @@ export class LeaderContext {
   /** Proposes the entries of `proposeLater` now. */
   proposeWaiting(): void {
     this.waitEndMs = Number.POSITIVE_INFINITY;
-    this.#proposed += this.#waiting.length;
-    for (const [command, settle] of this.#waiting.splice(0)) this.ports.propose(command, settle);
+    for (const [command, settle] of this.#waiting.splice(0)) this.#propose(command, settle);
   }
 
   /**
@@ -205,31 +199,24 @@ export class LeaderContext {
   keep(request: ToLeader, freesRoom = true): RequestRejection | undefined {
     const charge = chargeOf(request);
     const rejection = this.charges.rejection(charge.space, charge.use, freesRoom);
-    if (rejection === undefined) this.charges.set(request, charge);
-    return rejection;
+    if (rejection !== undefined) return rejection;
+    this.charges.set(request, charge);
+    if (request.kind === 'mutate') this.#kept.add(request);
+    return undefined;
   }
 
   release(request: ToLeader): void {
     this.charges.release(request);
+    this.#kept.delete(request);
   }
 
-  /** Checks what remains while no entry is in flight. `parked`: how many requests wait for their session. */
-  verify(parked: number): void {
-    this.locks.verify();
-    this.queues.verify();
-    const waiting =
-      parked +
-      this.locks.blockedCount +
-      this.busy.count +
-      this.blocked.count +
-      this.busy.woken.size +
-      this.searches.count +
-      this.#paused.length +
-      this.awake.size;
-    assert(
-      waiting > 0 || ![...this.charges.holders()].some((holder) => 'change' in holder),
-      'requests that no longer wait must need no memory',
-    );
+  /** Checks what remains while no entry is in flight. `unadmitted`: how many requests wait for their session. */
+  verify(unadmitted: number): void {
+    const { locks, reservations, queues, parked, searches } = this;
+    locks.verify((taker) => reservations.has(taker));
+    queues.verify();
+    const isAnyWaiting = unadmitted + parked.count + searches.count > 0 || parked.hasResumed;
+    assert(isAnyWaiting || this.#kept.size === 0, 'requests that no longer wait must need no memory');
   }
 
   /** Sends an answer to the call's router. */

@@ -1,5 +1,5 @@
 /**
- * The reads of transactions that have not committed yet (protocol T1, T9). The leader forgets a read as soon as
+ * The reads of transactions that have not committed yet (protocol T1, Q8). The leader forgets a read as soon as
  * its answer changes. So a check is valid exactly while its read is here.
  */
 import { FieldOffsets, hash32, matching, type Template } from '@tuplet/proto';
@@ -11,22 +11,21 @@ import type { Query } from '../../../schema/gen/coordination.ts';
 import type { ReadId } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
-import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
-import { type Place, placesBytes, type Waiting, WaitingIndex } from '../search/waiting-index.ts';
+import { type IndexEntry, placesBytes, type Waiting, WaitingIndex } from '../search/waiting-index.ts';
+import type { Reservation, Scope } from '../wait-queue/reservations.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** A read is valid for this long, in ms, unless its transaction waits. */
 const readMsMax = 30_000;
 /** A transaction whose matches are held back by an order or a limit looks again after this time, in ms. */
 const heldBackMs = 500;
-/** If a new tuple is still there this long after it has woken a transaction, it wakes twice as many more. In ms. */
-const wakeMoreMs = 50;
 /** A transaction that has no room to wait runs again after this time, in ms. */
 const noRoomMs = 5_000;
 /** Memory of a read and its wait, in bytes. */
 const readBytes = 2_048;
-/** Memory of each tuple in a read, in bytes. A hold doubles it. */
+/** Memory of each tuple in a read, in bytes. A reservation doubles it. */
 const tupleBytes = 384;
 /** Memory of each absent key in a read, without the key itself, in bytes. */
 const keyBytes = 640;
@@ -36,7 +35,7 @@ const expiredRowsMax = 4_096;
 const offsets = new FieldOffsets();
 
 /** What a read depends on. */
-export interface ReadSet {
+export interface ReadSet extends Scope {
   /** The tuples that it has found, unless a template covers them. */
   readonly tuples: readonly TupleId[];
   /** The keys without a tuple, each as `[tag, key]`, and their hashes. Two keys can have the same hash. */
@@ -48,8 +47,6 @@ export interface ReadSet {
   readonly taken?: readonly (TupleId | { readonly addedBy: number })[];
   /** For a take that has found too few: its template. A match that becomes ready counts, too. */
   readonly lacks?: Template | undefined;
-  /** Whether a hold covers `lacks`. It does only after a conflict, because most such takes wait for a match. */
-  readonly holdsLack?: boolean;
   /** Whether an order or a limit may hold matches back from that take. */
   readonly isHeldBack?: boolean;
   /** Whether it has asked only for some states. A change of state is then no conflict, but ends a wait. */
@@ -58,53 +55,43 @@ export interface ReadSet {
 
 export class OpenRead {
   readonly space: SpaceId;
-  /** T12: 0 once its hold no longer gives way to any transaction. */
-  age: number;
   readonly counter: number;
   readonly set: ReadSet;
   /** The partition's clock when it got its answer. */
   readAtMs = 0;
-  /** `offered` while it holds, like a take with an offer. */
-  state: 'offered' | 'open' | 'closed' = 'open';
-  /** Orders its hold among the waiting calls. */
-  serial = 0;
-  /** Number of entries in flight that rely on its hold. */
+  isClosed = false;
+  /** T11: set for a take, and after a conflict. It may have lapsed. */
+  reservation: Reservation | undefined;
+  /** Number of entries in flight that rely on it. */
   pins = 0;
   /** Set while its transaction waits. It can then no longer commit. */
-  onChanged: (() => void) | undefined;
+  onChanged: ((cause: TupleId | 0) => void) | undefined;
   listeners: Listener[] = [];
   /** See `ReadSet.hasStates`. */
   hasNewStates = false;
   /** Its user, if that cannot change tuples. */
   readOnlyUser: string | undefined;
 
-  constructor(space: SpaceId, age: number, counter: number, set: ReadSet) {
+  constructor(space: SpaceId, counter: number, set: ReadSet) {
     this.space = space;
-    this.age = age;
     this.counter = counter;
     this.set = set;
   }
 
   /** The stored tuples of a take. */
-  get locked(): TupleId[] {
-    return this.set.taken?.filter((each) => typeof each === 'number') ?? [];
+  get taken(): TupleId[] | undefined {
+    return this.set.taken?.filter((each) => typeof each === 'number');
   }
 }
 
-/** The place of a read among those that watch a template. */
+/** The entry of a read among those that watch a template. */
 interface Listener extends Waiting {
   readonly read: OpenRead;
-  readonly index: WaitingIndex<Listener>;
-  place: Place | undefined;
+  entry: IndexEntry | undefined;
 }
 
-/** A tuple that has woken waiting takes. */
-interface Waking {
-  atMs: number;
-  count: number;
-  /** Newer reads have seen the tuple. */
-  readonly counterMax: number;
-}
+/** How a read keeps others from changing its answer. */
+export type Hold = Pick<Reservation, 'age' | 'scope' | 'endMs' | 'owner' | 'onEnd'>;
 
 export class OpenReads implements RowObserver {
   readonly #context: LeaderContext;
@@ -114,10 +101,9 @@ export class OpenReads implements RowObserver {
   readonly #byKey = new SetMap<number, OpenRead>();
   // If an entry changes too much to compare it all, these reads count as changed.
   readonly #byTemplate = new WaitingIndex<Listener>(({ read }) => this.#skipped.add(read));
-  /** The takes of waiting transactions. A new match wakes only the first one. */
-  readonly #waitingTakes = new WaitingIndex<Listener>(({ read }) => this.#skipped.add(read));
+  /** The takes with a reservation, by the ids of their transactions. */
+  readonly #takes = new SetMap<number, OpenRead>();
   readonly #skipped = new Set<OpenRead>();
-  readonly #waking = new Map<TupleId, Waking>();
   /** When each read is forgotten, by its counter. */
   readonly #ends = new DeadlineHeap<number>();
   #counter = 0;
@@ -148,11 +134,10 @@ export class OpenReads implements RowObserver {
     return { partition, leadership, counter, taken: 0 };
   }
 
-  /** With `holdMs`, newer transactions and takes must not change the read for that long. */
-  open(space: SpaceId, age: number, set: ReadSet, holdMs: number, readOnlyUser?: string): OpenRead {
-    const { state, nowMs, holds, charges } = this.#context;
+  open(space: SpaceId, set: ReadSet, readOnlyUser?: string): OpenRead {
+    const { state, nowMs, charges } = this.#context;
     this.#counter += 1;
-    const read = new OpenRead(space, age, this.#counter, set);
+    const read = new OpenRead(space, this.#counter, set);
     read.readAtMs = state.timestampMs;
     read.readOnlyUser = readOnlyUser;
     this.#all.set(read.counter, read);
@@ -160,23 +145,58 @@ export class OpenReads implements RowObserver {
     this.#bySpace.add(space, read);
     for (const tuple of set.tuples) this.#byTuple.add(tuple, read);
     for (const key of set.absentHashes) this.#byKey.add(key, read);
-    this.#listen(read, set.templates, this.#byTemplate);
+    this.#listen(read);
     state.tuples.observers.add(this);
-    if (holdMs > 0) holds.add(read, holdMs);
     charges.set(read, chargeOfRead(read, useOf(read)));
     if (set.hasStates) this.#stateReads += 1;
     return read;
   }
 
-  /** A hold for a read that has no answer yet. Changes do not end it. */
-  reserve(space: SpaceId, age: number, set: ReadSet, holdMs: number): OpenRead {
-    const reservation = new OpenRead(space, age, 0, set);
-    this.#context.holds.add(reservation, holdMs);
-    return reservation;
+  /** T11: reserves the answer of a read. `transaction` is the id of its transaction. */
+  reserve(read: OpenRead, transaction: number, hold: Hold): Reservation {
+    const { reservations, charges } = this.#context;
+    const { space, taken } = read;
+    const { age, scope, endMs, owner } = hold;
+    const onEnd = (hasLapsed: boolean): void => {
+      this.#takes.delete(transaction, read);
+      hold.onEnd?.(hasLapsed);
+    };
+    read.reservation = reservations.add({ space, age, scope, taken, endMs, owner, onEnd });
+    if (taken !== undefined) this.#takes.add(transaction, read);
+    charges.set(read, chargeOfRead(read, useOf(read)));
+    return read.reservation;
+  }
+
+  /**
+   * Frees what a transaction's takes have reserved but not got, so that its next take does not pass over these tuples.
+   * An answer can be lost, and the router can prefer the tuples of other partitions. `taken`: how many it has got, by
+   * the counters of its reads. In rare cases, this also ends the reservations of another transaction with the same id.
+   */
+  keepOnly(space: SpaceId, transaction: number, taken: ReadonlyMap<number, number>): void {
+    for (const read of this.#takes.get(transaction)) {
+      if (read.space !== space || read.reservation === undefined) continue;
+      const count = taken.get(read.counter);
+      const surplus = read.set.taken?.slice(count).filter((each) => typeof each === 'number');
+      if (count === undefined) this.#unreserve(read);
+      else this.#context.locks.leave(read.reservation, surplus ?? []);
+    }
+  }
+
+  /** Keeps the reservations of these reads while an entry that relies on them is in flight. */
+  pin(reads: readonly OpenRead[], by: 1 | -1): void {
+    for (const read of reads) {
+      read.pins += by;
+      if (read.reservation !== undefined) read.reservation.pins += by;
+      if (read.isClosed) this.#unreserve(read);
+    }
+  }
+
+  #unreserve({ reservation }: OpenRead): void {
+    if (reservation !== undefined) this.#context.reservations.end(reservation);
   }
 
   close(read: OpenRead): void {
-    this.#context.holds.end(read);
+    this.#unreserve(read);
     if (!this.#all.delete(read.counter)) return;
     const { space, set } = read;
     this.#ends.delete(read.counter);
@@ -185,8 +205,9 @@ export class OpenReads implements RowObserver {
     if (set.hasStates) this.#stateReads -= 1;
     for (const tuple of set.tuples) this.#byTuple.delete(tuple, read);
     for (const key of set.absentHashes) this.#byKey.delete(key, read);
-    this.#unlisten(read);
-    read.state = 'closed';
+    for (const listener of read.listeners) this.#byTemplate.remove(listener);
+    read.listeners = [];
+    read.isClosed = true;
   }
 
   closeAll(space: SpaceId, ids: readonly ReadId[]): void {
@@ -203,9 +224,12 @@ export class OpenReads implements RowObserver {
     for (const read of this.#all.values()) this.#invalidate(read);
   }
 
-  /** T9: ends the holds of these reads, and calls `onChanged` once, when one has changed. Returns a way to stop. */
-  watch(space: SpaceId, ids: readonly ReadId[], onChanged: () => void): () => void {
-    const { charges } = this.#context;
+  /**
+   * Q8: ends the reservations of these reads, and calls `onChanged` once, when one has changed. Its argument is the
+   * tuple that has done so, or 0. Returns a way to stop.
+   */
+  watch(space: SpaceId, ids: readonly ReadId[], onChanged: (cause: TupleId | 0) => void): () => void {
+    const { charges, parked, nowMs } = this.#context;
     let reads = this.allOf(space, ids);
     if (reads?.some(({ hasNewStates }) => hasNewStates)) reads = undefined;
     let isStopped = false;
@@ -213,31 +237,22 @@ export class OpenReads implements RowObserver {
       for (const read of reads ?? []) this.close(read);
       reads = undefined;
     };
-    const changed = (): void => {
+    const changed = (cause: TupleId | 0): void => {
       closeReads();
-      onChanged();
+      onChanged(cause);
     };
     if (reads === undefined) this.closeAll(space, ids);
-    if (reads === undefined) onChanged();
+    if (reads === undefined) onChanged(0);
     else if (charges.rejection(space, 'waits') !== undefined) {
       closeReads();
-      this.#context.later(noRoomMs, () => isStopped || onChanged());
+      parked.parkUntil(nowMs + noRoomMs, () => isStopped || onChanged(0));
     }
     for (const read of reads ?? []) {
-      const { lacks, templates, isHeldBack } = read.set;
       read.onChanged = changed;
-      this.#context.holds.end(read);
+      this.#unreserve(read);
       charges.set(read, chargeOfRead(read, 'waits'));
-      if (isHeldBack) this.#ends.set(read.counter, this.#context.nowMs + heldBackMs);
+      if (read.set.isHeldBack) this.#ends.set(read.counter, nowMs + heldBackMs);
       else this.#ends.delete(read.counter);
-      if (lacks === undefined) continue;
-      this.#unlisten(read);
-      this.#listen(
-        read,
-        templates.filter((each) => each !== lacks),
-        this.#byTemplate,
-      );
-      this.#listen(read, [lacks], this.#waitingTakes);
     }
     return () => {
       isStopped = true;
@@ -257,16 +272,13 @@ export class OpenReads implements RowObserver {
       const read = this.#all.get(counter);
       if (read !== undefined) this.#invalidate(read);
     }
-    for (const [tuple, waking] of this.#waking)
-      if (waking.atMs <= nowMs && !this.#wakeMore(state.tuples.rowOf(tuple), waking))
-        this.#waking.delete(tuple);
     this.#invalidateSkipped();
     if (this.#all.size === 0) state.tuples.observers.delete(this);
   }
 
   /** Whether ticks have work. A transaction that only waits needs none. */
   get needsTicks(): boolean {
-    return this.#ends.size + this.#waking.size > 0;
+    return this.#ends.size > 0;
   }
 
   #hasLostTuple(reads: readonly OpenRead[]): boolean {
@@ -320,7 +332,7 @@ export class OpenReads implements RowObserver {
         : undefined;
     for (const read of key ? this.#byKey.get(hash32(key)) : [])
       if (read.space === space) changed.add(read);
-    for (const { read, query } of this.#listenersOf(row, this.#byTemplate)) {
+    for (const { read, query } of this.#listenersOf(row)) {
       read.hasNewStates ||= read.set.hasStates === true;
       const isLacked = query.template === read.set.lacks && tuples.rows.isReady(row);
       if (isEdit || isLacked || (read.hasNewStates && read.onChanged)) changed.add(read);
@@ -328,11 +340,7 @@ export class OpenReads implements RowObserver {
     for (const read of changed) {
       if (read.onChanged === undefined && read.pins === 0)
         this.#context.conflicts.blame(read.counter, row);
-      this.#invalidate(read);
-    }
-    if (!isLeaving && tuples.rows.isReady(row) && this.#waitingTakes.count > 0) {
-      const waking = { atMs: 0, count: 1, counterMax: this.#counter };
-      if (this.#wakeMore(row, waking)) this.#waking.set(tuples.idOf(row), waking);
+      this.#invalidate(read, tuples.idOf(row));
     }
     this.#invalidateSkipped();
   }
@@ -342,65 +350,33 @@ export class OpenReads implements RowObserver {
     this.#skipped.clear();
   }
 
-  /** T9: wakes the next transactions that wait for a tuple. Returns false if there are none. */
-  #wakeMore(row: Row, waking: Waking): boolean {
-    const { state, nowMs } = this.#context;
-    if (row === noRow || !state.tuples.rows.isReady(row)) return false;
-    const space = state.tuples.rows.space(row);
-    for (let woken = 0; woken < waking.count; woken += 1) {
-      const bytes = this.#bytesFor(row, this.#waitingTakes);
-      const first = bytes && this.#waitingTakes.first(space, bytes, offsets.scan(bytes));
-      if (first === undefined || first.read.counter > waking.counterMax) return false;
-      this.#invalidate(first.read);
-    }
-    waking.atMs = nowMs + wakeMoreMs;
-    waking.count *= 2;
-    return true;
-  }
-
-  #listenersOf(row: Row, index: WaitingIndex<Listener>): readonly Listener[] {
-    const bytes = this.#bytesFor(row, index);
-    return bytes
-      ? index.all(this.#context.state.tuples.rows.space(row), bytes, offsets.scan(bytes))
-      : [];
-  }
-
   /** Reads a tuple from its file only if a template may match: one entry can change very many. */
-  #bytesFor(row: Row, index: WaitingIndex<Listener>): Uint8Array | undefined {
+  #listenersOf(row: Row): readonly Listener[] {
     const { tuples } = this.#context.state;
-    if (index.count === 0) return undefined;
+    const space = tuples.rows.space(row);
+    if (this.#byTemplate.count === 0) return [];
     if (tuples.rows.stubBytes(row) > 0) {
-      if (!index.wantsTuple(tuples.rows.space(row))) return undefined;
+      if (!this.#byTemplate.wantsTuple(space)) return [];
       matching.bytes += tuples.rows.size(row);
     }
-    return tuples.bytesOf(row);
+    const bytes = tuples.bytesOf(row);
+    return this.#byTemplate.all(space, bytes, offsets.scan(bytes));
   }
 
-  #invalidate(read: OpenRead): void {
-    if (read.state === 'closed') return;
+  #invalidate(read: OpenRead, cause: TupleId | 0 = 0): void {
+    if (read.isClosed) return;
     this.close(read);
-    read.onChanged?.();
+    read.onChanged?.(cause);
   }
 
-  #listen(read: OpenRead, templates: readonly Template[], index: WaitingIndex<Listener>): void {
-    for (const template of templates) {
+  #listen(read: OpenRead): void {
+    for (const template of read.set.templates) {
       const query: Query = { space: read.space, template, max: 1, min: 1 };
-      const listener: Listener = {
-        read,
-        index,
-        query,
-        arrivalMs: 0,
-        serial: read.counter,
-        place: undefined,
-      };
-      index.add(listener);
+      const serial = read.counter;
+      const listener = { read, query, priority: 0, sinceMs: 0, serial, entry: undefined };
+      this.#byTemplate.add(listener);
       read.listeners.push(listener);
     }
-  }
-
-  #unlisten(read: OpenRead): void {
-    for (const listener of read.listeners) listener.index.remove(listener);
-    read.listeners = [];
   }
 }
 
@@ -409,9 +385,9 @@ export function useOf({ readOnlyUser }: { readonly readOnlyUser?: string | undef
   return readOnlyUser === undefined ? 'requests' : 'readOnly';
 }
 
-function chargeOfRead({ space, set, state }: OpenRead, use: CallUse): Charge {
+function chargeOfRead({ space, set, reservation }: OpenRead, use: CallUse): Charge {
   const { tuples, absent, templates } = set;
-  let bytes = readBytes + tuples.length * tupleBytes * (state === 'offered' ? 2 : 1);
+  let bytes = readBytes + tuples.length * tupleBytes * (reservation ? 2 : 1);
   for (const key of absent) bytes += keyBytes + key.length;
   for (const template of templates) bytes += readBytes / 4 + placesBytes(template);
   return { space, use, bytes, templates };

@@ -50,6 +50,8 @@ export interface LeaderPorts {
   /** M3: logs this entry after those in flight, as the last one of this leadership. No other calls arrive meanwhile. */
   merge(command: MergeCommand): void;
   send(to: RouterId, message: FromLeader): void;
+  /** Sends a message to a router of this node. It is lost if there is none. */
+  sendLocal(message: FromLeader): void;
   /**
    * Sends a message to the leader of a partition, which may be this one. The message can be lost.
    */

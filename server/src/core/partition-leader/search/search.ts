@@ -1,15 +1,7 @@
 /** A search that can continue over several turns, while its tuples change. */
 import type { Template } from '@tuplet/proto';
-import {
-  FieldOffsets,
-  type FieldPath,
-  locate,
-  located,
-  MATCHES,
-  matching,
-  numberAt,
-  StoredTag,
-} from '@tuplet/proto';
+import { FieldOffsets, MATCHES, matching } from '@tuplet/proto';
+import { numberIn, numberInScanned } from '../../partition/store/numbers.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { ExactSum } from '../../../base/sum.ts';
 import type { Order, PartialSum, Position, SearchPlan } from '../../../schema/gen/coordination.ts';
@@ -423,25 +415,4 @@ export class Search implements SlicedSearch {
     this.#numbers = new Float64Array(this.#query.summed === undefined ? 0 : rowCount);
     this.#numbers.set(numbers);
   }
-}
-
-/** The number at a path of a tuple. Undefined if there is another value, or none. */
-export function numberIn(
-  tuples: TupleStore,
-  row: Row,
-  path: FieldPath,
-): number | bigint | undefined {
-  return numberInScanned(tuples.scanWith(row, [path], offsets), offsets, path);
-}
-
-function numberInScanned(
-  bytes: Uint8Array,
-  scanned: FieldOffsets,
-  path: FieldPath,
-): number | bigint | undefined {
-  if (!locate(path, bytes, scanned)) return undefined;
-  const kind = bytes[located.start];
-  return kind === StoredTag.INT || kind === StoredTag.FLOAT
-    ? numberAt(bytes, located.start)
-    : undefined;
 }

@@ -1,7 +1,4 @@
-/**
- * Finds the waiting calls that match a new tuple, and which of them gets it: the one that has waited
- * longest.
- */
+/** Finds the waiting calls that match a new tuple, and the first of them. */
 import {
   type CompiledPattern,
   FieldHashes,
@@ -18,134 +15,69 @@ import {
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { rowBytes, work } from './comparison-budget.ts';
+import { isBefore, type Link, type Ranked, RankedList } from './ranked-list.ts';
 
 /**
- * How many different combinations of fixed fields in a space have their own lines of waiting calls. All
- * other calls share a line.
+ * How many different combinations of fixed fields in a space have their own buckets of waiting calls. All
+ * other calls share a bucket.
  */
 const waiterShapesMax = 64;
 /**
- * If an `any_of` has up to this many values, a waiting call is in one line for each. Otherwise it
- * is in the general line.
+ * If an `any_of` has up to this many values, a waiting call is in one bucket for each. Otherwise it
+ * is in the general bucket.
  */
 const waiterPlacesMax = 16;
 /** A waiting call whose template is already compared costs as much as comparing this many bytes. */
 const placeBytes = rowBytes / 8;
 
-/** Memory of a place that has a line of its own, in bytes. */
-const lineBytes = 256;
+/** Memory of a place that has a bucket of its own, in bytes. */
+const bucketBytes = 256;
 
-/** The properties of a waiting call that decide its place in a line. */
-export interface Waiting {
+/** A waiting call, or a lane of them. */
+export interface Waiting extends Ranked {
   readonly query: Query;
-  /**
-   * When the call arrived, by the node's monotonic clock, minus the time that it has already waited
-   * at other leaders.
-   */
-  readonly arrivalMs: number;
-  /** If two calls have the same time, the lower serial arrived first. */
-  readonly serial: number;
-  /** Its places in lines, linked by `other`. Undefined if there are none. */
-  place: Place | undefined;
+  /** Its entries in buckets, linked by `other`. Undefined if there are none. */
+  entry: IndexEntry | undefined;
 }
 
-/** Whether `a` arrived before `b`. */
-function isBefore(a: Waiting, b: Waiting): boolean {
-  return a.arrivalMs < b.arrivalMs || (a.arrivalMs === b.arrivalMs && a.serial < b.serial);
-}
+/** The place of a waiting call in a bucket. */
+export class IndexEntry implements Link<Waiting> {
+  readonly item: Waiting;
+  readonly bucket: Bucket;
+  /** Another entry of the same call. */
+  readonly other: IndexEntry | undefined;
+  previous: Link<Waiting> | undefined = undefined;
+  next: Link<Waiting> | undefined = undefined;
 
-/** The place of a waiting call in a line. */
-export class Place {
-  readonly waiting: Waiting;
-  readonly line: WaitingLine;
-  /** Another place of the same call. */
-  readonly other: Place | undefined;
-  previous: Place | undefined = undefined;
-  next: Place | undefined = undefined;
-
-  constructor(waiting: Waiting, line: WaitingLine) {
-    this.waiting = waiting;
-    this.line = line;
-    this.other = waiting.place;
+  constructor(waiting: Waiting, bucket: Bucket) {
+    this.item = waiting;
+    this.bucket = bucket;
+    this.other = waiting.entry;
   }
 }
 
-/** Waiting calls, as a linked list that is sorted by arrival. */
-class WaitingLine {
-  /** The map that contains this line, and its key there. */
-  readonly lines: NumberMap<WaitingLine>;
+/** The waiting calls whose templates fix the same values. */
+class Bucket extends RankedList<Waiting> {
+  readonly space: SpaceId;
+  /** The map that contains this bucket, and its key there. */
+  readonly buckets: NumberMap<Bucket>;
   readonly hash: number;
-  head: Place | undefined = undefined;
   /** The `work.comparedEnd` at which its calls were skipped last. */
   skippedEnd = 0;
-  #tail: Place | undefined = undefined;
-  /** The last place that was inserted into the middle. The next one often belongs next to it. */
-  #near: Place | undefined = undefined;
 
-  constructor(lines: NumberMap<WaitingLine>, hash: number) {
-    this.lines = lines;
+  constructor(space: SpaceId, buckets: NumberMap<Bucket>, hash: number) {
+    super();
+    this.space = space;
+    this.buckets = buckets;
     this.hash = hash;
-    lines.set(hash, this);
-  }
-
-  /**
-   * Inserts a place. New calls belong at the end, returning ones near the start. After a change of
-   * leader, the calls of a router arrive together. So the search runs from both ends and from the
-   * last inserted place at the same time.
-   */
-  insert(place: Place): void {
-    let before = this.#tail;
-    let after = this.head;
-    let near = this.#near;
-    while (before !== undefined && after !== undefined) {
-      // Two alternatives of a template can be in the same list. Their order does not matter.
-      if (!isBefore(place.waiting, before.waiting)) {
-        this.#link(before, place, before.next);
-        return;
-      }
-      if (isBefore(place.waiting, after.waiting)) {
-        this.#link(after.previous, place, after);
-        return;
-      }
-      if (near !== undefined) {
-        const isBehind = !isBefore(place.waiting, near.waiting);
-        const { next } = near;
-        if (isBehind && next !== undefined && isBefore(place.waiting, next.waiting)) {
-          this.#link(near, place, next);
-          return;
-        }
-        near = isBehind ? next : near.previous;
-      }
-      before = before.previous;
-      after = after.next;
-    }
-    this.#link(undefined, place, undefined);
-  }
-
-  remove(place: Place): void {
-    const { previous, next } = place;
-    if (this.#near === place) this.#near = previous ?? next;
-    if (previous === undefined) this.head = next;
-    else previous.next = next;
-    if (next === undefined) this.#tail = previous;
-    else next.previous = previous;
-  }
-
-  #link(previous: Place | undefined, place: Place, next: Place | undefined): void {
-    place.previous = previous;
-    place.next = next;
-    if (previous === undefined) this.head = place;
-    else previous.next = place;
-    if (next === undefined) this.#tail = place;
-    else next.previous = place;
-    if (previous !== undefined && next !== undefined) this.#near = place;
+    buckets.set(hash, this);
   }
 }
 
 /** The calls whose templates fix the same fields, by the hash of these fields. */
 interface Shape {
   readonly fields: readonly number[];
-  readonly lines: NumberMap<WaitingLine>;
+  readonly buckets: NumberMap<Bucket>;
 }
 
 /** The fields that an alternative of a template fixes, and the hashes of its matches. */
@@ -164,6 +96,11 @@ function lookupOf(pattern: CompiledPattern): Lookup | undefined {
   return undefined;
 }
 
+/** A name for the values that a template fixes. */
+export function nameOfFixedValues({ alternatives }: Template): string {
+  return alternatives.map((pattern) => lookupOf(pattern)?.hashes[0]).join();
+}
+
 /** An upper bound of the memory that a call with this template needs in an index, in bytes. */
 export function placesBytes({ alternatives }: Template): number {
   let places = 0;
@@ -171,15 +108,15 @@ export function placesBytes({ alternatives }: Template): number {
     const anyOf = matchers.find(({ kind }) => kind === 'any-of');
     places += anyOf?.kind === 'any-of' ? Math.min(anyOf.keys.length, waiterPlacesMax) : 1;
   }
-  return places * lineBytes;
+  return places * bucketBytes;
 }
 
-/** The place of all other calls. */
+/** The bucket of all other calls. */
 const general: Lookup = { fields: [], hashes: [0] };
 
 /**
- * Finds the waiting calls that match a tuple. There is a line of calls for each hash of the fixed
- * fields, and a call is in one line for each alternative of its template. So the cost depends on
+ * Finds the waiting calls that match a tuple. There is a bucket of calls for each hash of the fixed
+ * fields, and a call is in one bucket for each alternative of its template. So the cost depends on
  * the number of likely matches, and not on the number of waiting calls.
  */
 export class WaitingIndex<W extends Waiting> {
@@ -202,38 +139,46 @@ export class WaitingIndex<W extends Waiting> {
     return this.#count;
   }
 
-  /** Adds a call that is not in the index. Calls are sorted by arrival. */
+  /** Adds a call that is not in the index. */
   add(waiting: W): void {
     const { space, template } = waiting.query;
     const shapes = this.#spaces.get(space) ?? new Map<string, Shape>();
     this.#spaces.set(space, shapes);
     for (const pattern of template.alternatives) {
       const { fields, hashes } = placesOf(pattern, shapes);
-      const shape = shapes.get(fields.join()) ?? { fields, lines: new NumberMap() };
+      const shape = shapes.get(fields.join()) ?? { fields, buckets: new NumberMap() };
       shapes.set(fields.join(), shape);
       for (const hash of hashes) {
-        const line = shape.lines.get(hash) ?? new WaitingLine(shape.lines, hash);
-        waiting.place = new Place(waiting, line);
-        line.insert(waiting.place);
+        const bucket = shape.buckets.get(hash) ?? new Bucket(space, shape.buckets, hash);
+        waiting.entry = new IndexEntry(waiting, bucket);
+        bucket.insert(waiting.entry);
       }
     }
     this.#count += 1;
   }
 
+  /** Call it when the rank of a call has changed. */
+  move(waiting: W): void {
+    for (let entry = waiting.entry; entry !== undefined; entry = entry.other)
+      entry.bucket.remove(entry);
+    for (let entry = waiting.entry; entry !== undefined; entry = entry.other)
+      entry.bucket.insert(entry);
+  }
+
   /** Removes a call. Does nothing if it is not in the index. */
   remove(waiting: W): void {
-    if (waiting.place === undefined) return;
-    const { space } = waiting.query;
+    if (waiting.entry === undefined) return;
+    const { space } = waiting.entry.bucket;
     const shapes = this.#spaces.get(space);
-    for (let place: Place | undefined = waiting.place; place !== undefined; place = place.other) {
-      const { line } = place;
-      line.remove(place);
-      if (line.head === undefined) line.lines.delete(line.hash);
-      if (line.lines.size > 0) continue;
-      for (const [name, { lines }] of shapes ?? []) if (lines.size === 0) shapes?.delete(name);
+    for (let entry: IndexEntry | undefined = waiting.entry; entry !== undefined; entry = entry.other) {
+      const { bucket } = entry;
+      bucket.remove(entry);
+      if (bucket.first === undefined) bucket.buckets.delete(bucket.hash);
+      if (bucket.buckets.size > 0) continue;
+      for (const [name, { buckets }] of shapes ?? []) if (buckets.size === 0) shapes?.delete(name);
     }
     if (shapes?.size === 0) this.#spaces.delete(space);
-    waiting.place = undefined;
+    waiting.entry = undefined;
     this.#count -= 1;
   }
 
@@ -249,9 +194,9 @@ export class WaitingIndex<W extends Waiting> {
   ): W | undefined {
     let best: W | undefined;
     looks += 1;
-    for (const line of this.#linesFor(space, tuple, offsets)) {
-      for (let place = line.head; place !== undefined; place = place.next) {
-        const waiting = place.waiting as W;
+    for (const bucket of this.#bucketsFor(space, tuple, offsets)) {
+      for (let entry = bucket.first; entry !== undefined; entry = entry.next) {
+        const waiting = entry.item as W;
         if (best !== undefined && !isBefore(waiting, best)) break;
         if (!this.#matches(waiting, tuple, offsets) || accepts?.(waiting) === false) continue;
         best = waiting;
@@ -265,9 +210,9 @@ export class WaitingIndex<W extends Waiting> {
   all(space: SpaceId, tuple: Uint8Array, offsets: FieldOffsets): readonly W[] {
     const found = new Set<W>();
     looks += 1;
-    for (const line of this.#linesFor(space, tuple, offsets))
-      for (let place = line.head; place !== undefined; place = place.next)
-        if (this.#matches(place.waiting as W, tuple, offsets)) found.add(place.waiting as W);
+    for (const bucket of this.#bucketsFor(space, tuple, offsets))
+      for (let entry = bucket.first; entry !== undefined; entry = entry.next)
+        if (this.#matches(entry.item as W, tuple, offsets)) found.add(entry.item as W);
     return [...found];
   }
 
@@ -281,35 +226,35 @@ export class WaitingIndex<W extends Waiting> {
     if (matching.bytes < work.comparedEnd) return true;
     if (this.#skippedEnds.get(shapes) === work.comparedEnd) return false;
     this.#skippedEnds.set(shapes, work.comparedEnd);
-    for (const { lines } of shapes.values()) for (const line of lines.values()) this.#skip(line);
+    for (const { buckets } of shapes.values()) for (const bucket of buckets.values()) this.#skip(bucket);
     return false;
   }
 
-  /** The lines of all calls that may match. */
-  #linesFor(space: SpaceId, tuple: Uint8Array, offsets: FieldOffsets): readonly WaitingLine[] {
+  /** The buckets of all calls that may match. */
+  #bucketsFor(space: SpaceId, tuple: Uint8Array, offsets: FieldOffsets): readonly Bucket[] {
     const shapes = this.#spaces.get(space);
     if (shapes === undefined) return [];
     const hashes = new FieldHashes(tuple, offsets);
-    const found: WaitingLine[] = [];
-    for (const { fields, lines } of shapes.values()) {
+    const found: Bucket[] = [];
+    for (const { fields, buckets } of shapes.values()) {
       if ((fields.at(-1) ?? -1) >= offsets.arity) continue;
-      const line = lines.get(hashes.of(fields) >>> 1);
-      if (line === undefined) continue;
-      if (matching.bytes < work.comparedEnd) found.push(line);
-      else this.#skip(line);
+      const bucket = buckets.get(hashes.of(fields) >>> 1);
+      if (bucket === undefined) continue;
+      if (matching.bytes < work.comparedEnd) found.push(bucket);
+      else this.#skip(bucket);
     }
     return found;
   }
 
   /**
-   * Lets all calls of a line search, because too much was compared. Once is enough in a piece of work, which
+   * Lets all calls of a bucket search, because too much was compared. Once is enough in a piece of work, which
    * can have a thousand tuples.
    */
-  #skip(line: WaitingLine): void {
-    if (line.skippedEnd === work.comparedEnd) return;
-    line.skippedEnd = work.comparedEnd;
-    for (let place = line.head; place !== undefined; place = place.next)
-      this.#skipped(place.waiting as W);
+  #skip(bucket: Bucket): void {
+    if (bucket.skippedEnd === work.comparedEnd) return;
+    bucket.skippedEnd = work.comparedEnd;
+    for (let entry = bucket.first; entry !== undefined; entry = entry.next)
+      this.#skipped(entry.item as W);
   }
 
   /**
@@ -340,7 +285,7 @@ export class WaitingIndex<W extends Waiting> {
  */
 let looks = 0;
 
-/** The lines of an alternative. V8 stores hashes of 31 bits without extra memory. */
+/** The buckets of an alternative. V8 stores hashes of 31 bits without extra memory. */
 function placesOf(pattern: CompiledPattern, shapes: ReadonlyMap<string, Shape>): Lookup {
   const { fields, hashes } = lookupOf(pattern) ?? general;
   const isUsed = shapes.size < waiterShapesMax || shapes.has(fields.join());

@@ -6,10 +6,12 @@ import type { Query } from '../../../schema/gen/coordination.ts';
 import { rowContentBytes } from '../../partition/jobs/described.ts';
 import { isReserved } from '../../partition/jobs/job-life.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
-import type { IsAhead } from '../context/holds.ts';
+import { awaitClient } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { QueueWalk } from '../search/queues/queue-walk.ts';
 import { type Known, listed, type RowFilter, Walk } from '../search/walk.ts';
+import { type Verdict, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
+import type { IsAhead } from '../wait-queue/reservations.ts';
 
 /** `newest` looks at so many tuples, because no index helps it. About as many as a worker can claim. */
 const newestRowsMax = 4_096;
@@ -38,23 +40,70 @@ export interface Found {
 
 const nothing: Found = { tuples: [], isEnough: false, hidden: 0, isPending: false };
 
+/** The take that a finder works for. */
+export interface Taker {
+  /** Whether it must pass over the tuples of a reservation that does not lock them. */
+  readonly isAhead: IsAhead;
+  /** Q6: whether it must leave a strict tuple to a waiter. */
+  readonly isBehind: (waiter: Waiter) => boolean;
+  /** G4: for how many tuples it demands a share. Undefined: the `min` of the take. */
+  readonly wanted?: number;
+  /** In a transaction: the stored tuples that it has taken, and how many more it needs. They hold no others back. */
+  readonly gone?: readonly Row[];
+  readonly needed?: number;
+}
+
+const firstTaker: Taker = { isAhead: () => false, isBehind: () => false };
+
+/** What a ready tuple means to a waiting take. `takesFollowers`: it can take those of an ordered key together. */
+export function judgeForTake(
+  context: LeaderContext,
+  waiter: Waiter,
+  row: Row,
+  takesFollowers: boolean,
+  isAhead: IsAhead = () => true,
+): Verdict {
+  const { state, queues, waitQueue } = context;
+  const { lane } = waiter;
+  if (!state.tuples.rows.visible(row, state.timestampMs)) return 'none';
+  const job = state.jobs.get(row);
+  if (job !== undefined && isReserved(job, waiter.query.claim)) return 'none';
+  if (queues.isHeldBack(row)) {
+    // Its definition can be newer than the lane.
+    if (lane !== undefined) waitQueue.followQueues(lane);
+    if (!takesFollowers) return 'none';
+  }
+  if (lane !== undefined && lane.lacking > 0 && lane.needsSeveral) return 'lacks';
+  return isUnlocked(context, row, isAhead, context.ports.timestampMs()) ? 'fits' : 'busy';
+}
+
+/** A tuple that would expire before a new entry is applied counts as locked. */
+function isUnlocked(
+  { state, locks, reservations }: LeaderContext,
+  row: Row,
+  isAhead: IsAhead,
+  timestampMs: number,
+): boolean {
+  const tuple = state.tuples.idOf(row);
+  if (state.tuples.rows.leaseEndMs(row) <= timestampMs || locks.isLocked(tuple)) return false;
+  const blocker = state.intents.protectorOf(row) ?? reservations.onTuple(row, isAhead);
+  if (blocker !== undefined) locks.releaseAfter(blocker, tuple);
+  return blocker === undefined;
+}
+
 export class Finder {
   readonly #context: LeaderContext;
-  readonly #isAhead: IsAhead;
-  /** G4: for how many tuples it demands a share. Undefined: the `min` of the take. */
-  readonly #wanted: number | undefined;
+  readonly #taker: Taker;
   #known: Known | undefined;
 
-  /** It passes over the tuples of the holds for which `isAhead` is true. */
-  constructor(context: LeaderContext, isAhead: IsAhead = () => false, wanted?: number) {
-    this.#wanted = wanted;
+  constructor(context: LeaderContext, taker: Taker = firstTaker) {
     this.#context = context;
-    this.#isAhead = isAhead;
+    this.#taker = taker;
   }
 
   /** Returns a finder that uses the results of earlier turns. */
   knowing(known: Known): Finder {
-    const finder = new Finder(this.#context, this.#isAhead, this.#wanted);
+    const finder = new Finder(this.#context, this.#taker);
     finder.#known = known;
     return finder;
   }
@@ -64,11 +113,15 @@ export class Finder {
     return this.isUnlocked(row) && this.#context.queues.admits(row);
   }
 
-  /** A tuple that would expire before a new entry is applied counts as locked. */
   isUnlocked(row: Row, timestampMs: number = this.#context.ports.timestampMs()): boolean {
-    const { state, locks, blocked } = this.#context;
-    if (state.tuples.rows.leaseEndMs(row) <= timestampMs) return false;
-    return !locks.isLocked(state.tuples.idOf(row)) && !blocked.keepsFromTake(row, this.#isAhead);
+    return isUnlocked(this.#context, row, this.#taker.isAhead, timestampMs);
+  }
+
+  /** Q6: whether an earlier waiter lacks more tuples like this one, and nothing may pass it. */
+  isPromised(row: Row): boolean {
+    const { waitQueue } = this.#context;
+    if (waitQueue.count === 0 || !waitQueue.isStrict(row)) return false;
+    return waitQueue.keepsFrom(row, { demand: wholeTuples, isBehind: this.#taker.isBehind });
   }
 
   /**
@@ -81,7 +134,7 @@ export class Finder {
     session: SessionId | undefined,
     resume: () => void,
   ): boolean {
-    const { queues, busy, nowMs, state } = this.#context;
+    const { queues, nowMs, state } = this.#context;
     let own: ReadonlySet<Row> | undefined;
     for (const queue of queues.plan(space, template)?.queues ?? [])
       for (const [tuple, takenMs] of queue.blocked > 0 ? queue.handed : []) {
@@ -91,7 +144,7 @@ export class Finder {
         // alive, so its time runs from this take's arrival.
         const endMs = (own.has(state.tuples.rowOf(tuple)) ? arrivalMs : takenMs) + receiptMs;
         if (endMs <= nowMs) continue;
-        busy.wait(tuple, { endMs, resume });
+        awaitClient(this.#context, tuple, endMs, resume);
         return true;
       }
     return false;
@@ -175,22 +228,26 @@ export class Finder {
     const passes = (row: Row): boolean => {
       if (filter?.(row) === false || betterRows?.has(row)) return false;
       if (!this.isUnlocked(row, timestampMs)) locked.push(row);
-      else if (this.isReserved(row, query)) return false;
+      else if (this.isReserved(row, query) || this.isPromised(row)) return false;
       else if (queues.admits(row)) return true;
       else hasHeldBack = true;
       return false;
     };
+    const { gone = [], needed = 0 } = this.#taker;
+    const suppose = (row: Row): void =>
+      tuples.length < needed ? queues.supposeGone(row) : queues.suppose(row, 'reserved');
     let bytes = 0;
+    for (const row of gone) queues.supposeGone(row);
     for (const row of betterRows ?? []) {
       bytes += rowContentBytes(state, row);
-      queues.suppose(row, 'reserved');
+      suppose(row);
     }
     let isFull = false;
     for (let row = walk.next(passes); row !== noRow; row = walk.next(passes)) {
       bytes += rowContentBytes(state, row);
       isFull = bytes > answerTupleBytesMax && tuples.length > 0;
       if (isFull || tuples.push(state.tuples.idOf(row)) === max) break;
-      queues.suppose(row, 'reserved');
+      suppose(row);
     }
     queues.endSuppositions();
     const isEnough = isFull || tuples.length === max || (walk.isOver && tuples.length >= min);
@@ -214,7 +271,7 @@ export class Finder {
     const { queues } = this.#context;
     if (queues.shared.size === 0) return false;
     const own = queues.plan(space, template)?.queues ?? [];
-    return own.filter((queue) => queue.demandShare(found, this.#wanted ?? min)).length > 0;
+    return own.filter((queue) => queue.demandShare(found, this.#taker.wanted ?? min)).length > 0;
   }
 
   /**

@@ -126,7 +126,7 @@ export class OutboxMessages {
       ({ layout = 0, isForwarded }) => isForwarded || layout > merge.layout,
     );
     const last = messages[current < 0 ? messages.length - 1 : current - 1];
-    if (last !== undefined) this.#confirmed(to, last.number, true);
+    if (last !== undefined) this.delivered({ from: to, number: last.number });
   }
 
   /** D1: writes outbox messages from another partition, then confirms them. */
@@ -175,11 +175,7 @@ export class OutboxMessages {
   }
 
   /** D1: removes outbox messages that their receiver has written, and sends the next ones. */
-  delivered({ from, number }: Delivered): void {
-    this.#confirmed(from, number, undefined);
-  }
-
-  #confirmed(from: PartitionId, number: number, hasMerged: true | undefined): void {
+  delivered({ from, number }: Omit<Delivered, 'kind'>): void {
     const delivery = this.#delivery(from);
     if (number <= delivery.written) return;
     delivery.written = number;
@@ -188,7 +184,7 @@ export class OutboxMessages {
     const { waiting } = delivery;
     delivery.waiting = waiting.filter((each) => each.number > number);
     // No call waits for this entry. It saves a write to disk if it shares one with the next entry.
-    this.#context.proposeLater({ kind: 'delivered', to: from, number, hasMerged }, () => undefined);
+    this.#context.proposeLater({ kind: 'delivered', to: from, number }, () => undefined);
     for (const each of waiting) if (each.number <= number) each.done();
     this.#send(from);
   }

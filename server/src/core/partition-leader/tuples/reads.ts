@@ -252,7 +252,7 @@ export class Reads implements RowObserver {
   /** Answers from the current state, or with the tuple that has woken the read. */
   #wake(waiting: WaitingRead): void {
     this.#awake.delete(waiting);
-    if (waiting.place === undefined || waiting.search !== undefined) return;
+    if (waiting.entry === undefined || waiting.search !== undefined) return;
     const { query, woken } = waiting;
     if (woken !== undefined && query.max === 1 && query.order === undefined)
       this.#decide(waiting, { tuples: [woken], isTooLarge: false });
@@ -321,7 +321,7 @@ export class Reads implements RowObserver {
 
   /** Adds a read to those that wait. Returns false if it was rejected for lack of memory. */
   #wait(waiting: WaitingRead): boolean {
-    if (waiting.place !== undefined) return true;
+    if (waiting.entry !== undefined) return true;
     const { router, call, charge } = waiting;
     const rejection = rejectionOfMemory(this.#context, charge.space, charge.use);
     if (rejection !== undefined) {

@@ -1,16 +1,18 @@
 import { NumberMap } from '@tuplet/proto';
 import type { Charge } from '../../../base/call-memory.ts';
-import type { CallId, RouterId, TupleId } from '../../../base/ids.ts';
+import type { CallId, RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Query, Read, Take } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import type { Queue } from '../search/queues/queue.ts';
+import type { Link } from '../search/ranked-list.ts';
 import type { SlicedSearch } from '../search/searches.ts';
-import { type Place, placesBytes, type Waiting } from '../search/waiting-index.ts';
+import { type IndexEntry, placesBytes, type Waiting } from '../search/waiting-index.ts';
+import { type Lane, type Service, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
+import type { Reservation } from '../wait-queue/reservations.ts';
 
 /**
- * `waiting`: in line. `paused`: gets no tuples until it registers again, its search ends, or it can try
- * again after a failed hand-over. `offered`: tuples are locked for it. `logged`: a hand-over to it is in
+ * `waiting`: in the wait queue. `paused`: gets no tuples until it registers again, its search ends, or it can try
+ * again after a failed hand-over. `offered`: tuples are reserved for it. `logged`: a hand-over to it is in
  * flight. `confirming`: it gets nothing, and learns this when the leadership is confirmed. `gone`: removed.
  */
 export type WaiterState = 'waiting' | 'paused' | 'offered' | 'logged' | 'confirming' | 'gone';
@@ -28,7 +30,7 @@ export const nextStates: Readonly<Record<WaiterState, readonly WaiterState[]>> =
   gone: [],
 };
 
-/** Memory of a waiting call without its template and its places in lines, in bytes. */
+/** Memory of a waiting call without its template and its entries in indexes, in bytes. */
 const waitingCallBytes = 1_024;
 
 export const noTuples: readonly TupleId[] = [];
@@ -39,7 +41,8 @@ export class WaitingCall implements Waiting {
   router: RouterId;
   call: CallId;
   readonly query: Query;
-  readonly arrivalMs: number;
+  readonly priority: number = 0;
+  readonly sinceMs: number;
   readonly serial: number;
   /** W2: whether the wait has ended. */
   isWaitEnded: boolean;
@@ -50,15 +53,14 @@ export class WaitingCall implements Waiting {
   lacking = 0;
   /** The current search, if it needs more than one turn. */
   search: SlicedSearch | undefined = undefined;
-  place: Place | undefined = undefined;
+  entry: IndexEntry | undefined = undefined;
 
   constructor(from: RouterId, { call, query, waitEnded }: Take | Read, context: LeaderContext) {
     this.router = from;
     this.call = call;
     this.query = query;
     this.isWaitEnded = waitEnded;
-    // V8 stores whole numbers in less memory. If two calls have the same time, the serial decides.
-    this.arrivalMs = Math.floor(context.nowMs - (query.waitedMs ?? 0));
+    this.sinceMs = context.ports.timestampMs() - Math.floor(query.waitedMs ?? 0);
     this.serial = context.nextSerial();
   }
 
@@ -75,16 +77,22 @@ export class WaitingCall implements Waiting {
  * A take that waits at a leader (protocol W1), with its state and its offer. An operation has at
  * most one.
  */
-export class Waiter extends WaitingCall {
+export class WaitingTake extends WaitingCall implements Waiter {
+  readonly service: Service;
+  readonly demand: bigint = wholeTuples;
+  readonly share: undefined = undefined;
+  lane: Lane | undefined = undefined;
+  link: Link<Waiter> | undefined = undefined;
+  /** When it began, in monotonic ms. */
+  readonly arrivalMs: number;
   readonly operation: SessionOperation;
   state: WaiterState = 'paused';
   /** Whether no other partition can have a match, so that tuples are handed over without an offer. */
   readonly isDirect: boolean;
   /** Whether its wait had already ended when it arrived. */
   readonly hadNoWait: boolean;
-  /** Whether it waits for jobs of queues, and their queue if there is only one. */
-  hasQueue = false;
-  queue: Queue | undefined = undefined;
+  /** Whether it is about to search again. */
+  isDue = false;
   /** C6: whether PASS was sent. */
   hasPassed = false;
   /** W2: whether EMPTY was sent. */
@@ -97,38 +105,46 @@ export class Waiter extends WaitingCall {
   heldUntilMs = 0;
   /** Number of its latest offer, even if that has expired. 0 if there was none. */
   offer = 0;
+  /** Set while that offer is open. */
+  reservation: Reservation | undefined = undefined;
   /** When it has got that offer. */
   offeredMs = 0;
   /** The tuples of its offer or of its entry in flight. */
   tuples: readonly TupleId[] = noTuples;
 
-  constructor(from: RouterId, take: Take, context: LeaderContext) {
+  get space(): SpaceId {
+    return this.query.space;
+  }
+
+  constructor(from: RouterId, take: Take, context: LeaderContext, service: Service) {
     super(from, take, context);
+    this.service = service;
+    this.arrivalMs = Math.floor(context.nowMs - (take.query.waitedMs ?? 0));
     this.operation = take.operation;
     this.isDirect = take.direct;
     this.hadNoWait = take.waitEnded && !take.query.waitedMs;
   }
 }
 
-/** The waiters of a partition, by operation and session. */
-export class Waiters {
-  readonly #sessions = new NumberMap<NumberMap<Waiter>>();
+/** The takes of a partition, by operation and session. */
+export class WaitingTakes {
+  readonly #sessions = new NumberMap<NumberMap<WaitingTake>>();
   /**
    * An empty map for the next session. A take that finds a match at once is added and removed in
    * the same turn.
    */
-  #spare: NumberMap<Waiter> | undefined;
+  #spare: NumberMap<WaitingTake> | undefined;
   #count = 0;
 
   get count(): number {
     return this.#count;
   }
 
-  get({ session, sequence }: Pick<SessionOperation, 'session' | 'sequence'>): Waiter | undefined {
+  get({ session, sequence }: Pick<SessionOperation, 'session' | 'sequence'>): WaitingTake | undefined {
     return this.#sessions.get(session)?.get(sequence);
   }
 
-  add(waiter: Waiter): void {
+  add(waiter: WaitingTake): void {
     const { session, sequence } = waiter.operation;
     let ofSession = this.#sessions.get(session);
     if (ofSession === undefined) {
@@ -141,7 +157,7 @@ export class Waiters {
   }
 
   /** Removes this waiter. Does nothing if another one has replaced it. */
-  remove(waiter: Waiter): void {
+  remove(waiter: WaitingTake): void {
     const { session, sequence } = waiter.operation;
     const ofSession = this.#sessions.get(session);
     if (ofSession?.get(sequence) !== waiter) return;
@@ -152,11 +168,11 @@ export class Waiters {
     this.#spare = ofSession;
   }
 
-  ofSession(session: number): readonly Waiter[] {
+  ofSession(session: number): readonly WaitingTake[] {
     return this.#sessions.get(session)?.values() ?? [];
   }
 
-  *[Symbol.iterator](): IterableIterator<Waiter> {
+  *[Symbol.iterator](): IterableIterator<WaitingTake> {
     for (const ofSession of this.#sessions.values()) yield* ofSession.values();
   }
 }

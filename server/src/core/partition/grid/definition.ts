@@ -106,6 +106,7 @@ export function optionsOf(definition: Definition): object {
     rate: withoutUnset({ total: rateText(total), perKey: rateText(perKey) }),
     version: version || '',
   });
+  if (definition.forbidsOvertaking) return { ...options, overtake: false };
   return { ...options, ...(definition.forbidsSplit && { split: false }) };
 }
 

@@ -64,6 +64,7 @@ export class Definitions implements ContentObserver, RateCounter {
   readonly #byTag = new ByTag<Defined>();
   /** For each space, the definitions with a rate limit for each key. */
   readonly #rated = new NumberMap<readonly Defined[]>();
+  readonly #strictSpaces = new Set<SpaceId>();
   /** The last definition of a snapshot that is being loaded. */
   #loaded: Defined | undefined;
 
@@ -73,6 +74,11 @@ export class Definitions implements ContentObserver, RateCounter {
 
   hasSpace(space: SpaceId): boolean {
     return this.#byTag.hasSpace(space);
+  }
+
+  /** Whether a definition of the space forbids overtaking. */
+  hasStrict(space: SpaceId): boolean {
+    return this.#strictSpaces.has(space);
   }
 
   /** Those of all spaces, sorted by space. */
@@ -157,6 +163,8 @@ export class Definitions implements ContentObserver, RateCounter {
     const rated = all.filter(({ definition }) => definition.perKey.max > 0);
     if (rated.length === 0) this.#rated.delete(space);
     else this.#rated.set(space, rated);
+    if (all.some(({ definition }) => definition.forbidsOvertaking)) this.#strictSpaces.add(space);
+    else this.#strictSpaces.delete(space);
     this.changes += 1;
   }
 

@@ -5,7 +5,7 @@ import type { CancelCommand, ChangeJobsCommand, JobSelection } from '../../../sc
 import { batches } from '../store/batches.ts';
 import type { Row } from '../store/rows.ts';
 import { noRow, stateNumbers } from '../store/rows.ts';
-import { awaitsTuples, cancelJob, canRevive, redriveWait, reviveJob, stopJob } from './job-life.ts';
+import { isWaiting, cancelJob, canRevive, redriveWait, reviveJob, stopJob } from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
 import { jobsWork } from './job-work.ts';
 
@@ -72,7 +72,7 @@ export function changeJobs(
     if (change.kind === 'stop') stopJob(state, row, change.reason);
     else if (change.kind === 'retry' && canRevive(state, row))
       reviveJob(state, row, change.retryMs);
-    else if (change.kind === 'retry' && awaitsTuples(state, row)) redriveWait(state, row);
+    else if (change.kind === 'retry' && isWaiting(state, row)) redriveWait(state, row);
     else if (change.kind === 'cancel' && state.tuples.rows.isPresent(row))
       cancelJob(state, row, change.reason);
     else return false;

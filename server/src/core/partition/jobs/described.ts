@@ -6,7 +6,7 @@ import { finite } from '../store/deadlines.ts';
 import type { Row } from '../store/rows.ts';
 import { type Job, noJob } from './job.ts';
 import type { JobParts } from './job-parts.ts';
-import { bytesOfSteps } from './steps.ts';
+import { bytesOfSteps, bytesOfWait } from './steps.ts';
 
 /** Maximum size of a tuple in an answer without its fields and its job, in bytes. */
 const answerEnvelopeBytes = 96;
@@ -22,7 +22,7 @@ export function handedTuple(state: Described, row: Row): StoredTuple {
   const ending = job.ending?.hasBegun ? job.ending : undefined;
   // Only a tuple that has returned can have steps.
   const hasSteps = rows.deliveries(row) > 0 && steps.length > 0;
-  if (hasSteps || rows.failures(row) > 0 || (ending ?? failures.batchMax) !== undefined)
+  if (hasSteps || rows.failures(row) > 0 || (ending ?? failures.batchMax ?? job.wait) !== undefined)
     return described(state, row, { ...job, ending });
   const tuple = state.tuples.stored(row);
   return origin.trace === undefined ? tuple : { ...tuple, trace: origin.trace };
@@ -80,7 +80,7 @@ function detailBytes(
   for (const reason of reasons) bytes += 3 * reason.length + 3;
   // The time of the last failure.
   if (reasons.length > 0) bytes += 16;
-  if (wait !== undefined) bytes += 3 * wait.name.length + wait.template.length + 16;
+  if (wait !== undefined) bytes += bytesOfWait(wait);
   return stopReason === undefined ? bytes : bytes + 3 * stopReason.length + 3;
 }
 

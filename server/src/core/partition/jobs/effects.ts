@@ -1,7 +1,7 @@
 /** Makes the changes that a transaction has planned. Nothing here can fail. */
 import { present } from '../../../base/assert.ts';
 import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
-import type { AttemptId, ClaimKey, Effect, NewTuple } from '../../../schema/gen/log.ts';
+import type { AttemptId, Effect, NewTuple } from '../../../schema/gen/log.ts';
 import { endOf } from '../store/deadlines.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import { dateTuple, revealTuple, writeTuple } from '../tuples/write.ts';
@@ -13,7 +13,8 @@ import {
   debounceJob,
   finishJob,
   keepOrigin,
-  keepStep,
+  commitStep,
+  reconsiderWait,
   startOver,
   takeTuple,
 } from './job-life.ts';
@@ -24,12 +25,12 @@ import { copyOfStep } from './steps.ts';
 /** Ends an intent, if it exists. `decidedAtMs` is on the clock of its home. */
 export function resolve(
   state: JobParts,
-  name: AttemptId | ClaimKey,
+  attempt: AttemptId,
   commits: boolean,
   decidedAtMs: TimestampMs = state.timestampMs,
 ): void {
   const { intents, tuples } = state;
-  const intent = intents.get(name);
+  const intent = intents.get(attempt);
   if (intent === undefined) return;
   intents.delete(intent);
   for (const effect of intent.effects) {
@@ -40,7 +41,7 @@ export function resolve(
     if (commits) carryOut(state, intent.space, effect);
     else if (effect.kind === 'insert') tuples.remove(row);
   }
-  intents.onEnded?.(intent);
+  intents.onEnded?.(intent, commits);
 }
 
 export function removesTuple({ kind, contents, completes }: Effect): boolean {
@@ -65,7 +66,7 @@ function change(state: JobParts, space: SpaceId, effect: Effect): Row {
     return state.tuples.rowOf(id);
   }
   const row = state.tuples.rowOf(present(tuple, 'only a new tuple can have no id'));
-  if (step !== undefined) keepStep(state, row, copyOfStep(step));
+  if (step !== undefined) commitStep(state, row, copyOfStep(step));
   if (contents !== undefined) {
     replace(state, row, effect, contents);
     return row;
@@ -97,6 +98,7 @@ function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple):
   if (completes || (kind === 'rewrite' && !rows.isClaimed(row))) startOver(state, row, dueMs);
   else if (kind === 'debounce') debounceJob(state, row, dueMs, delayMsMax);
   else if (kind === 'put') continueJob(state, row);
+  else reconsiderWait(state, row, false);
   keepOrigin(state, old.id, contents);
   state.eventLog.add('replaced', state, row, old);
 }

@@ -11,16 +11,9 @@
  * that can end it gets it.
  */
 
-import { crashReason } from '@tuplet/proto';
-import { assert, present } from '../../../base/assert.ts';
-import type {
-  LogIndex,
-  PartitionId,
-  SessionId,
-  SpaceId,
-  TimestampMs,
-  TupleId,
-} from '../../../base/ids.ts';
+import { crashReason, numberOf } from '@tuplet/proto';
+import { present } from '../../../base/assert.ts';
+import type { SessionId, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type {
   ClaimKey,
   ClaimLoss,
@@ -31,7 +24,7 @@ import type {
   ReleaseClaim,
   Step,
   Wait,
-  WaitMessage,
+  WaitAgainCommand,
 } from '../../../schema/gen/log.ts';
 import type { Attempt } from '../../../schema/gen/results.ts';
 import type { Restart } from '../../../schema/gen/snapshot.ts';
@@ -43,7 +36,8 @@ import { type Claim, type Ending, type Job, noJob, type Rules } from './job.ts';
 import type { JobParts } from './job-parts.ts';
 import { jobWork } from './job-work.ts';
 import { jobReasons } from './reasons.ts';
-import { roomBytes, stepOfWait, withStep } from './steps.ts';
+import { stepOfWait, withStep } from './steps.ts';
+import { sendEnds, sendRequests, waitPriorityOf } from './wait-requests.ts';
 
 // Replicas must agree on these limits, so they can only change with a new format.
 
@@ -90,7 +84,7 @@ export function handleTimeout(state: JobParts, row: Row): void {
   else {
     noticeDeadline(state, row);
     const { wait, ending } = state.jobs.of(row);
-    if (wait !== undefined && (ending?.hasBegun ?? true)) timeOutWait(state, row, wait);
+    if (wait && isWaiting(state, row) && (ending?.hasBegun ?? true)) timeOutWait(state, row, wait);
     else {
       endWait(state, row);
       endDelay(state, row);
@@ -137,6 +131,23 @@ export function admitsTake(
       failJob(state, row, { reason: job.ending.reason, isFinal: true });
   }
   return admitsAll;
+}
+
+/** Whether a transaction can take a tuple. Only workers get jobs that are ending or late. */
+export function canBeTaken(state: JobParts, row: Row): boolean {
+  const { tuples, jobs, timestampMs } = state;
+  if (row === noRow || !tuples.rows.visible(row, timestampMs)) return false;
+  return jobs.of(row).ending === undefined && deadlineOf(state, row) > timestampMs;
+}
+
+/** Semantics 5.27: a transaction has found these jobs, and they end as if a plain take had. */
+export function buryJobs(state: JobParts, ids: readonly TupleId[]): void {
+  const { tuples, intents, timestampMs } = state;
+  const rows = ids
+    .map((id) => tuples.rowOf(id))
+    .filter((row) => row !== noRow && tuples.rows.visible(row, timestampMs))
+    .filter((row) => intents.protectorOf(row) === undefined);
+  admitsTake(state, rows, undefined);
 }
 
 /** Hands a ready tuple over to a take that removes it. The client has not confirmed it yet. */
@@ -400,6 +411,7 @@ function returns(state: JobParts, row: Row): boolean {
 }
 
 function endClaim(state: JobParts, row: Row): void {
+  endWait(state, row);
   const job = state.jobs.get(row);
   if (job !== undefined) state.jobs.set(row, unclaimed(job));
 }
@@ -418,13 +430,10 @@ function retry(state: JobParts, row: Row, retryMs: number): void {
   // A job that has become ending during its claim must not wait for its end.
   if (retryMs === 0 || state.jobs.of(row).ending?.hasBegun === false)
     state.tuples.setState(row, 'ready', state.timestampMs);
-  else delayUntil(state, row, endOf(state.timestampMs, retryMs));
-}
-
-/** Delays a job or lets it wait, at most until its deadline. */
-function delayUntil(state: JobParts, row: Row, dueMs: number): void {
-  const to = awaitsTuples(state, row) ? 'waiting' : 'delayed';
-  state.tuples.setState(row, to, Math.min(dueMs, deadlineOf(state, row)));
+  else {
+    const dueMs = Math.min(endOf(state.timestampMs, retryMs), deadlineOf(state, row));
+    state.tuples.setState(row, 'delayed', dueMs);
+  }
 }
 
 function withAttempt(job: Job, startedAtMs: TimestampMs, worker: string): Attempt[] {
@@ -442,9 +451,9 @@ function failedAttempts({ attempts }: Job): Job['attempts'] {
   return isOpen ? attempts.slice(0, -1) : attempts;
 }
 
-// Waits. waits.ts has the side of the partitions with the matches.
+// Waits.
 
-/** Whether a job still waits in the wait that began with this revision. */
+/** Whether a job still has the wait that began with this revision. It lasts through the claim that follows it. */
 export function waitExists(
   { tuples, jobs }: Pick<JobParts, 'tuples' | 'jobs'>,
   { tuple, revision }: ClaimKey,
@@ -452,85 +461,62 @@ export function waitExists(
   return jobs.of(tuples.rowOf(tuple)).wait?.revision === revision;
 }
 
+/** Whether a job waits for tuples, or in a transaction. */
+export function isWaiting({ tuples }: Pick<JobParts, 'tuples'>, row: Row): boolean {
+  return tuples.rows.state(row) === 'waiting';
+}
+
 /**
- * A1: ends a claim, and delays its job until the wait is over. The job has made progress, so it forgets its
- * failures. A sleep counts as finished at once: the delay alone continues it, also in a copy of the job.
+ * A1: ends a claim, and lets its job wait. The job has made progress, so it forgets its failures. A sleep counts as
+ * finished at once: the delay alone continues it, also in a copy of the job.
  */
-export function beginWait(state: JobParts, row: Row, requested: Wait): void {
+export function beginWait(state: JobParts, row: Row, wait: Wait): void {
   const { rows } = state.tuples;
   if (!returns(state, row)) return;
-  if (state.jobs.of(row).ending?.hasBegun === false) {
+  const { ending, claim } = state.jobs.of(row);
+  if (ending?.hasBegun === false) {
     releaseJob(state, row);
     return;
   }
-  const wait = requested.isSpread ? spreadWait(state, row, requested) : requested;
-  const { count, layout, isSpread } = wait;
-  // A5: the partitions only watch the reads of its transaction.
-  const template = isSpread ? '' : wait.template;
-  if (wait.partitions.length === 0 && !isSpread) keepStep(state, row, stepOfWait(wait));
+  const isSleep = wait.partitions.length === 0;
+  if (isSleep) keepStep(state, row, stepOfWait(wait));
   rows.setReturns(row, rows.deliveries(row) + 1, 0);
   rows.setRevision(row, state.revision);
   const job = unclaimed(state.jobs.of(row));
   const { failures } = noJob;
-  const begun = withRevision(wait, state.revision);
-  // A5: a wait that has searched nowhere begins again, and must then keep its timeout.
-  const isRepeated =
-    isSpread && wait.partitions.length === 0 && job.redrivenWait?.name === wait.name;
-  const redrivenWait = isRepeated ? job.redrivenWait : undefined;
-  state.jobs.set(row, { ...job, failures, wait: begun, redrivenWait, isResuming: true });
-  delayUntil(state, row, dueMsOf(wait, job, state.timestampMs));
+  state.jobs.set(row, { ...job, failures, redrivenWait: undefined, isResuming: true });
+  const runMs = wait.name === '' ? state.timestampMs - (claim?.claimedAtMs ?? 0) : 0;
+  enterWait(state, row, wait, Math.max(0, runMs));
+  const dueMs = Math.min(dueMsOf(wait, job, state.timestampMs), deadlineOf(state, row));
+  state.tuples.setState(row, isSleep ? 'delayed' : 'waiting', dueMs);
   state.eventLog.add('returned', state, row);
-  const key = { tuple: state.tuples.idOf(row), revision: state.revision };
-  const space = rows.space(row);
-  const bytesMax = Math.max(0, roomBytes(rows.size(row), job.steps));
-  const request = { kind: 'request', job: key, space, template, count, bytesMax, layout } as const;
-  for (const partition of wait.partitions) {
-    const reads = wait.reads?.filter((read) => read.partition === partition);
-    sendWaitMessage(
-      state,
-      partition,
-      space,
-      reads?.length ? { ...request, reads } : request,
-      layout,
-    );
-  }
 }
 
-/**
- * A5: returns the wait, or one that is over at once. It times out only in a claim that has begun after its timeout,
- * because the transaction of an earlier claim may have missed a match that was in time.
- */
-function spreadWait(state: JobParts, row: Row, wait: Wait): Wait {
-  const { steps, redrivenWait, claim } = state.jobs.of(row);
-  const isStored = steps.some(({ name, isOpen }) => name === wait.name && !isOpen);
-  const isLate =
-    redrivenWait?.name === wait.name && redrivenWait.dueMs <= (claim?.claimedAtMs ?? 0);
-  const hasSearched = wait.partitions.length > 0;
-  if (hasSearched && !isStored && !isLate) return wait;
-  if (hasSearched && !isStored) keepStep(state, row, { ...stepOfWait(wait), tuples: [] });
-  return { ...wait, timeoutMs: 0, partitions: [] };
-}
-
-/** The job keeps this object. With a spread, V8 would give each one a hidden class of 260 bytes. */
-function withRevision(wait: Wait, revision: LogIndex): Wait {
-  const { kind, name, timeoutMs, untilMs, template, count, partitions, layout, isSpread } = wait;
-  return {
+/** Replaces the wait of a job. Where both have a place, the job never leaves the wait queue. */
+function enterWait(state: JobParts, row: Row, requested: Wait, runMs: number): void {
+  const { kind, name, timeoutMs, untilMs, need, kept, partitions, slots, worker } = requested;
+  const { wait: last } = state.jobs.of(row);
+  const left = last?.partitions.filter((each) => !partitions.includes(each));
+  if (last && left) sendEnds(state, row, last, left);
+  const priority = partitions.length > 0 ? waitPriorityOf(state, row) : undefined;
+  const { revision } = state;
+  // The job keeps this object. With a spread, V8 would give each one a hidden class of 260 bytes.
+  const wait: Wait = {
     kind,
     name,
     timeoutMs,
     untilMs,
-    template,
-    count,
+    need,
+    kept,
     partitions,
-    layout,
-    isSpread,
+    slots,
+    worker,
     revision,
+    priority,
   };
-}
-
-/** What identifies the wait of a job. */
-function keyOfWait({ tuples }: JobParts, row: Row, { revision }: Wait): ClaimKey {
-  return { tuple: tuples.idOf(row), revision: present(revision, 'a wait must have begun') };
+  change(state, row, { wait });
+  const { reads, layout } = requested;
+  if (partitions.length > 0) sendRequests(state, row, wait, { reads, layout, runMs });
 }
 
 /** When a wait that begins now times out. A redrive must not prolong its timeout. */
@@ -541,104 +527,61 @@ function dueMsOf(wait: Wait, { redrivenWait }: Job, nowMs: TimestampMs): number 
   return Math.max(nowMs, Math.min(endOf(nowMs, timeoutMs), untilMs, keptMs));
 }
 
-/** A4: only the partitions with the matches know whether one has come in time, so the job asks them. */
+/** A2: the turn of a waiting job has come. It needs a worker, unless the server can finish its step (A3). */
+export function wakeJob(state: JobParts, row: Row): void {
+  const { wait } = state.jobs.of(row);
+  if (wait === undefined || !isWaiting(state, row)) return;
+  change(state, row, { wait: { ...wait, isWoken: true } });
+  if (wait.name === '') endDelay(state, row);
+}
+
+/** A3: only the partitions with the matches know whether one has come in time, so the job still waits. */
 function timeOutWait(state: JobParts, row: Row, wait: Wait): void {
-  const { rows } = state.tuples;
-  const job = keyOfWait(state, row, wait);
-  for (const partition of wait.partitions)
-    sendWaitMessage(state, partition, rows.space(row), { kind: 'timeout', job }, wait.layout);
-  toggleUndecided(state, row, wait.partitions);
+  change(state, row, { wait: { ...wait, hasTimedOut: true } });
+  state.tuples.setState(row, 'waiting', deadlineOf(state, row));
 }
 
-/**
- * A4: each partition is named twice, when it is asked and when it has found nothing. The answer of a child
- * can overtake that of its parent, which says that it was asked. If none is left, the wait has timed out.
- */
-export function toggleUndecided(state: JobParts, row: Row, named: readonly PartitionId[]): void {
-  const wait = present(state.jobs.of(row).wait, 'only a job that waits can time out');
-  const undecided = new Set(wait.undecided);
-  for (const partition of named) if (!undecided.delete(partition)) undecided.add(partition);
-  // A transaction runs again as soon as one of its reads has changed.
-  if (wait.isSpread && wait.partitions.length > 0) redriveWait(state, row);
-  else if (undecided.size === 0 || wait.template === '') finishWait(state, row);
-  else {
-    change(state, row, { wait: { ...wait, undecided: [...undecided] } });
-    delayUntil(state, row, never);
-  }
+/** A3: the server has found too few matches for a step, or knows that it never can finish it. */
+export function waitAgain(state: JobParts, { job, failure }: WaitAgainCommand): void {
+  const row = state.tuples.rowOf(job.tuple);
+  const { wait } = state.jobs.of(row);
+  if (wait === undefined || !waitExists(state, job) || !isWaiting(state, row)) return;
+  if (state.intents.protectorOf(row) !== undefined) return;
+  if (failure !== undefined) failJob(state, row, { reason: failure, isFinal: true });
+  else if (!wait.hasTimedOut) enterWait(state, row, wait, 0);
 }
 
-/** Whether a job waits for tuples, or in a transaction. */
-export function awaitsTuples({ jobs }: Pick<JobParts, 'jobs'>, row: Row): boolean {
-  return Boolean(jobs.of(row).wait?.partitions.length);
+/** Call it when a job has new contents. It may now wait for something else, or have another priority. */
+export function reconsiderWait(state: JobParts, row: Row, isPut: boolean): void {
+  const { wait } = state.jobs.of(row);
+  if (wait === undefined || !isWaiting(state, row) || wait.hasTimedOut) return;
+  const isSame = numberOf(waitPriorityOf(state, row) ?? 0) === numberOf(wait.priority ?? 0);
+  if (wait.name !== '' && !isSame) enterWait(state, row, wait, 0);
+  else if (wait.name === '' && (isPut || !isSame)) redriveWait(state, row);
 }
 
 /** Semantics 5.34: ends a wait for tuples without its step, so that the present handler begins it again. */
 export function redriveWait(state: JobParts, row: Row): void {
-  const { name, undecided } = present(state.jobs.of(row).wait, 'the job must wait');
-  const dueMs = undecided?.length ? state.timestampMs : state.tuples.rows.dueMs(row);
+  const { name, hasTimedOut } = present(state.jobs.of(row).wait, 'the job must wait');
+  const dueMs = hasTimedOut ? state.timestampMs : state.tuples.rows.dueMs(row);
   if (dueMs < never) change(state, row, { redrivenWait: { name, dueMs } });
   endWait(state, row);
   endDelay(state, row);
 }
 
-/** A3: a waiting job takes the matches that a partition has sent. None: it has no room for them. */
-export function wakeJob(
-  state: JobParts,
-  row: Row,
-  from: PartitionId,
-  tuples: readonly Uint8Array[],
-): void {
-  const { wait, steps } = state.jobs.of(row);
-  // A put can have made the job larger since the wait began.
-  const size = tuples.reduce((sum, { length }) => sum + length, state.tuples.rows.size(row));
-  if (tuples.length > 0 && roomBytes(size, steps) >= 0) finishWait(state, row, from, tuples);
-  else failWait(state, row, jobReasons.matchesTooLarge(wait?.name ?? ''));
-}
-
-/** Fails a job for good, because its wait can never succeed. */
-export function failWait(state: JobParts, row: Row, reason: string): void {
+/** Stores the step of a transaction. The job has then got what it has waited for. */
+export function commitStep(state: JobParts, row: Row, step: Step): void {
+  keepStep(state, row, step);
   endWait(state, row);
-  failJob(state, row, { reason, isFinal: true });
+  if (isWaiting(state, row)) endDelay(state, row);
 }
 
-/** Stores the step of a wait, and makes its job ready. Without `tuples`, it has timed out. */
-function finishWait(
-  state: JobParts,
-  row: Row,
-  from?: PartitionId,
-  tuples: readonly Uint8Array[] = [],
-): void {
-  const { wait } = state.jobs.of(row);
-  assert(wait !== undefined, 'only a job that waits can finish its wait');
-  if (wait.template !== '' && !wait.isSpread) keepStep(state, row, { ...stepOfWait(wait), tuples });
-  endWait(state, row, from);
-  endDelay(state, row);
-}
-
-/** Ends the wait of a job, if it has one. It has taken the matches of the partition `from`. */
-export function endWait(state: JobParts, row: Row, from?: PartitionId): void {
+/** Ends the wait of a job, if it has one. */
+export function endWait(state: JobParts, row: Row): void {
   const { wait } = state.jobs.of(row);
   if (wait === undefined) return;
-  const { rows } = state.tuples;
-  const job = keyOfWait(state, row, wait);
-  // Y8: the matches can come from a child that has inherited the wait.
-  const takenFrom = from !== undefined && wait.partitions.includes(from) ? undefined : from;
-  for (const partition of wait.partitions) {
-    const end = { kind: 'end', job, hasTaken: partition === from, takenFrom } as const;
-    sendWaitMessage(state, partition, rows.space(row), end, wait.layout);
-  }
+  sendEnds(state, row, wait, wait.partitions);
   change(state, row, { wait: undefined });
-}
-
-/** Also uses the outbox for this partition itself, so that a wait works in only one way. */
-export function sendWaitMessage(
-  { outbox, dropped }: Pick<JobParts, 'outbox' | 'dropped'>,
-  partition: PartitionId,
-  space: SpaceId,
-  wait: WaitMessage,
-  layout?: number,
-): void {
-  if (!dropped.has(space)) outbox.add(partition, { space, tuples: [], wait, layout });
 }
 
 // Early ends.
@@ -705,7 +648,7 @@ export function continueJob(state: JobParts, row: Row): void {
   noticeDeadline(state, row);
   const { steps, wait, ending } = state.jobs.of(row);
   if (ending !== undefined) debounceJob(state, row, state.timestampMs, undefined);
-  else if (wait !== undefined) return;
+  else if (wait !== undefined && !rows.isReady(row)) reconsiderWait(state, row, true);
   else if (steps.length === 0) startOver(state, row, state.timestampMs);
   else forgetFailures(state, row, state.timestampMs);
 }

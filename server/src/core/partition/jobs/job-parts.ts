@@ -1,5 +1,7 @@
 /** The parts of a partition's state that the life of a job changes. */
 
+import type { FieldOffsets } from '@tuplet/proto';
+import type { Definition } from '../../../schema/gen/log.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import type { Returns } from '../sessions/redelivery.ts';
 import type { Sessions } from '../sessions/sessions.ts';
@@ -22,11 +24,17 @@ export interface JobParts extends TupleParts {
   readonly returns: Returns;
   readonly outbox: Outbox;
   readonly dropped: DroppedSpaceIds;
-  readonly definitions: RateCounter;
+  readonly definitions: RateCounter & { ofRow(row: Row): JobDefinition | undefined };
 }
 
 /** Counts takes towards the rate limits of their tags. */
 export interface RateCounter {
   countTake(row: Row): void;
   refundTake(row: Row, takenAtMs: number): void;
+}
+
+/** What a waiting job needs of its definition. */
+interface JobDefinition {
+  readonly definition: Definition;
+  hashKey(bytes: Uint8Array, offsets: FieldOffsets): number;
 }

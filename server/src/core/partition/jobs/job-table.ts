@@ -3,7 +3,7 @@ import { assert } from '../../../base/assert.ts';
 import type { SessionId, SpaceId } from '../../../base/ids.ts';
 import type { Row, TupleRows } from '../store/rows.ts';
 import { isEmpty, type Job, noJob } from './job.ts';
-import { bytesOfSteps } from './steps.ts';
+import { bytesOfSteps, bytesOfWait } from './steps.ts';
 
 /**
  * While so many tuples of a partition have a trace, new ones get none. Unlike tuples, jobs are on the
@@ -37,6 +37,7 @@ export class JobTable {
   readonly #details = new NumberMap<number>();
   readonly #claims = new NumberMap<Set<Row>>();
   readonly #claimed = new Set<Row>();
+  readonly #dueWaits = new Set<Row>();
   /** The tuples that each schedule has written, by its space and name. */
   readonly #scheduled = new Map<string, Set<Row>>();
   #traceCount = 0;
@@ -103,6 +104,11 @@ export class JobTable {
     return this.#claimed;
   }
 
+  /** A3: the jobs whose step the server must try to finish, because they were woken or have timed out. */
+  get dueWaits(): ReadonlySet<Row> {
+    return this.#dueWaits;
+  }
+
   /** The rows that a schedule has written, in no particular order. */
   scheduledBy(space: SpaceId, schedule: string): Iterable<Row> {
     return this.#scheduled.get(`${space}/${schedule}`) ?? noRows;
@@ -126,6 +132,7 @@ export class JobTable {
     this.#jobs.set(row, job);
     this.#countBytes(row, job, 1);
     if (job.claim !== undefined) this.#claimed.add(row);
+    if (job.wait?.name && (job.wait.isWoken || job.wait.hasTimedOut)) this.#dueWaits.add(row);
     if (schedule !== undefined) addTo(this.#scheduled, this.#keyOf(row, schedule), row);
     if (session !== 0) addTo(this.#claims, session, row);
   }
@@ -138,6 +145,7 @@ export class JobTable {
     this.#jobs.delete(row);
     this.#countBytes(row, job, -1);
     this.#claimed.delete(row);
+    if (job.wait !== undefined) this.#dueWaits.delete(row);
     if (schedule !== undefined) removeFrom(this.#scheduled, this.#keyOf(row, schedule), row);
     if (session !== 0) removeFrom(this.#claims, session, row);
   }
@@ -180,9 +188,13 @@ export class JobTable {
         'only a claimed tuple can have a claim',
       );
       assert((state === 'claimed') === this.#claimed.has(row), 'claims must be listed');
-      const awaitsTuples = Boolean(job.wait?.partitions.length);
-      assert((state === 'waiting') === awaitsTuples, 'a job is waiting while it waits for tuples');
-      assert(!job.wait || awaitsTuples || state === 'delayed', 'a job that sleeps must be delayed');
+      const { partitions = [], isWoken, name } = job.wait ?? {};
+      const isRunning = isWoken === true && name === '';
+      const isWaiting = partitions.length > 0 && !isRunning;
+      assert((state === 'waiting') === isWaiting, 'a job is waiting while it waits for tuples');
+      const sleeps = job.wait !== undefined && partitions.length === 0;
+      assert(!sleeps || state === 'delayed', 'a job that sleeps must be delayed');
+      assert(!isRunning || (state !== 'delayed' && state !== 'dead'), 'a wait ends with its claim');
       if (session === 0) continue;
       claims += 1;
       assert(this.#claims.get(session)?.has(row) === true, 'a session must list its claims');
@@ -217,7 +229,7 @@ function removeFrom<Key>(sets: RowSets<Key>, key: Key, row: Row): void {
 function bytesOf({ failures, steps, wait, ending, origin, attempts }: Job): number {
   let bytes = jobBytes + bytesOfSteps(steps) + 2 * (ending?.reason.length ?? 0);
   bytes += origin.trace?.length ?? 0;
-  if (wait !== undefined) bytes += waitBytes + wait.name.length + wait.template.length;
+  if (wait !== undefined) bytes += waitBytes + bytesOfWait(wait);
   for (const { tuples } of steps) bytes += detailBytes + waitBytes * (tuples?.length ?? 0);
   for (const reason of failures.reasons) bytes += detailBytes + 2 * reason.length;
   for (const { worker, reason } of attempts) bytes += attemptBytes + worker.length + reason.length;

@@ -15,7 +15,7 @@ export interface Job {
   readonly attempts: readonly Attempt[];
   /** The steps that have begun or finished. They survive every claim. */
   readonly steps: readonly Step[];
-  /** What the job waits for. It is waiting meanwhile, or delayed if it sleeps. */
+  /** What the job waits for. The wait of a transaction lasts through the next claim, so that it keeps its place. */
   readonly wait: Wait | undefined;
   /** The wait that a redrive has ended, until the handler begins the next one. */
   readonly redrivenWait: RedrivenWait | undefined;

@@ -3,7 +3,7 @@
 import { FieldOffsets, limits, matchTuple } from '@tuplet/proto';
 import type { Settlement, Step, StoredRejection, Wait } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
-import { templateOf } from './wait-table.ts';
+import { allNeeds, templateOf } from './wait-table.ts';
 
 /** How many bytes the names and results of a job's steps can have, so that the job fits into one answer. */
 const resultBytesMax = 256 * 1_024;
@@ -20,6 +20,8 @@ const undoBytesMin = 128 * 1_024;
 const stepBytes = 256;
 /** Counts for each tuple that a wait has taken: its tag and length in an answer. */
 export const takenTupleBytes = 5;
+/** The same for a need, besides its template. */
+const needBytes = 64;
 
 const offsets = new FieldOffsets();
 
@@ -95,8 +97,17 @@ export function stepsProblem(
 }
 
 /** The step that a wait leaves, without its matches. */
-export function stepOfWait({ name, template, count }: Wait): Step {
+export function stepOfWait({ name, need }: Pick<Wait, 'name' | 'need'>): Step {
+  const { template = '', count = 1 } = need ?? {};
   return { kind: 'step', name, result: undefined, wait: { template, count } };
+}
+
+/** The most that a wait adds to an answer, in bytes. */
+export function bytesOfWait(wait: Wait): number {
+  return allNeeds(wait).reduce(
+    (sum, { template }) => sum + template.length + needBytes,
+    3 * wait.name.length + needBytes,
+  );
 }
 
 /** Whether a worker only asks if a stored step fits the wait of its handler. */

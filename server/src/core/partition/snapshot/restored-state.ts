@@ -12,7 +12,7 @@ import { counterOfRevision, countersMax, type LogIndex, type SpaceId } from '../
 import { restoredIdsSkipped, type StateLimits } from '../../../base/limits.ts';
 import type { SnapshotJob } from '../../../schema/gen/snapshot.ts';
 import { loadedJob } from '../jobs/job.ts';
-import { awaitsTuples, endWait, unclaimed } from '../jobs/job-life.ts';
+import { endWait, isWaiting, unclaimed } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { ReadRecord } from '../store/file-references.ts';
 import { noRow } from '../store/rows.ts';
@@ -122,8 +122,7 @@ function restoreJob(state: PartitionState, saved: SnapshotJob): void {
   const row = tuples.rowOf(saved.tuple);
   if (row === noRow) return;
   jobs.set(row, unclaimed(loadedJob(saved)));
-  if (!awaitsTuples(state, row)) return;
-  // This also unlocks the matches that were on their way to the job.
+  if (!jobs.of(row).wait?.partitions.length) return;
   endWait(state, row);
-  tuples.setState(row, 'delayed', timestampMs);
+  if (isWaiting(state, row)) tuples.setState(row, 'delayed', timestampMs);
 }

@@ -10,20 +10,20 @@ import { finite } from '../store/deadlines.ts';
 import { noRow, type Row, RowContent } from '../store/rows.ts';
 import type { SplitParts } from './split-parts.ts';
 
-/** A child merges only with this many tuples, waits and sessions, so that one entry can move them in about 20 ms. */
+/** A child merges only with this many tuples and sessions, so that one entry can move them in about 20 ms. */
 const itemsMax = 4_096;
 /** The same for the size of its contents, in bytes. */
 export const contentsBytesMax: number = 2 * 1_024 * 1_024;
-/** Approximate size of a tuple without its fields, of a wait, and of a session that has ended, in bytes. */
+/** Approximate size of a tuple without its fields, and of a session that has ended, in bytes. */
 const itemBytes = 32;
 
 /** Whether a partition is a child that may fit into one entry. Cheap. */
 export function isSmall(state: SplitParts): boolean {
-  const { family, tuples, jobs, waits, sessions, requests } = state;
+  const { family, tuples, jobs, sessions, requests } = state;
   if (family.birth === undefined || family.closing !== undefined || state.lostTuples > 0)
     return false;
   const { known, ended } = sessions.counts;
-  const items = tuples.count + waits.count + known;
+  const items = tuples.count + known;
   const tupleBytes = tuples.spaces().reduce((sum, space) => sum + tuples.bytesIn(space), 0);
   const bytes = tupleBytes + jobs.bytes + requests.bytes + (items + ended) * itemBytes;
   return items <= itemsMax && bytes <= contentsBytesMax;
@@ -37,7 +37,7 @@ export function awaitsReceipts({ sessions, returns }: SplitParts): boolean {
 
 /** `isOwn` leaves out the definitions that the child has only copied at its split. */
 export function contentsOf(state: SplitParts, isOwn: (defined: Defined) => boolean): ChildContents {
-  const { family, definitions, sessions, requests, waits, readers, outbox } = state;
+  const { family, definitions, sessions, requests, readers, outbox } = state;
   const { parent } = present(family.birth, 'only a child can close');
   return {
     tuples: rowsOf(state).map((row) => movedTuple(state, row)),
@@ -48,7 +48,6 @@ export function contentsOf(state: SplitParts, isOwn: (defined: Defined) => boole
     }),
     ended: [...sessions.allEnded().keys()],
     requests: requests.forParent(state.level),
-    waits: waits.all().map((wait) => ({ ...wait, template: '', reads: [] })),
     overflowed: [...readers.spaces].flatMap(([space, kept]) =>
       [...kept.readers.values()].flatMap(({ overflowed, options: { id } }) =>
         overflowed ? { space, id } : [],

@@ -10,6 +10,7 @@ import type { Cut } from '../../../schema/gen/map.ts';
 import { handedBytes } from '../sessions/sessions.ts';
 import { recordsOf } from '../store/byte-log.ts';
 import { noRow, type Row, RowContent } from '../store/rows.ts';
+import { childrenWith } from './forward.ts';
 import type { Division, SplitParts } from './split-parts.ts';
 
 /** How many tuples, or stored results, one slice handles. This takes about a millisecond. */
@@ -101,7 +102,8 @@ function* copySettings(parent: SplitParts, child: SplitParts, { keys }: Cut): Ge
     if (isNeeded(space)) child.finished.inherit(options);
   let count = 0;
   for (const wait of parent.waits.all()) {
-    if (isNeeded(wait.space)) child.waits.add(wait);
+    if (childrenWith(parent.family.children, wait).some((each) => each.child === child.partition))
+      child.waits.add(wait);
     count += 1;
     if (count % sliceItems === 0) yield;
   }

@@ -1,59 +1,71 @@
 /** Passes on the parts of an outbox message that belong to children of its receiver (protocol Y6). */
 
-import { FieldOffsets, KeyedTags } from '@tuplet/proto';
-import { unreachable } from '../../../base/assert.ts';
-import { originOf, type PartitionId } from '../../../base/ids.ts';
-import type {
-  MatchCommand,
-  NewTuple,
-  OutboxMessage,
-  WaitMessage,
-} from '../../../schema/gen/log.ts';
-import type { Cut } from '../../../schema/gen/map.ts';
-import { sendWaitMessage, waitExists } from '../jobs/job-life.ts';
+import { FieldOffsets, KeyedTags, type Template } from '@tuplet/proto';
+import type { NewTuple, OutboxMessage, WaitMessage, WaitRequest } from '../../../schema/gen/log.ts';
+import type { Cut, KeyCut, Split } from '../../../schema/gen/map.ts';
+import { allNeeds, templateOf } from '../jobs/wait-table.ts';
 import type { SplitParts } from './split-parts.ts';
 
-type ForwardParts = Pick<SplitParts, 'partition' | 'family' | 'outbox' | 'tuples' | 'jobs'>;
+type ForwardParts = Pick<SplitParts, 'family' | 'outbox' | 'waits'>;
 
 const offsets = new FieldOffsets();
 
-/** Forwards what belongs to children that the sender has not known. Returns the tuples that stay. */
+/** Forwards the tuples of children that the sender has not known. Returns those that stay. */
 export function forward(
   state: ForwardParts,
-  from: PartitionId,
-  message: Omit<OutboxMessage, 'number'>,
+  message: Pick<OutboxMessage, 'space' | 'tuples' | 'layout'>,
 ): readonly NewTuple[] {
   const { space, layout } = message;
   let staying = message.tuples;
-  for (const { child, cut } of state.family.unknownChildren(message)) {
+  for (const { child, cut } of staying.length > 0 ? state.family.unknownChildren(message) : []) {
     const tuples = movedBy(cut, staying);
     staying = staying.filter((tuple) => !tuples.has(tuple));
-    const wait = message.wait && forwardedWait(state, from, message.wait);
-    if (tuples.size === 0 && wait === undefined) continue;
-    const parts = { tuples: [...tuples], wait };
-    state.outbox.add(child, { space, ...parts, layout, isForwarded: true });
+    if (tuples.size > 0)
+      state.outbox.add(child, { space, tuples: [...tuples], layout, isForwarded: true });
   }
   return staying;
 }
 
-/**
- * A4, A5, T9: forgets a wait whose last search has found too few matches, whose matches are spread or impossible, or whose
- * reads have changed. Tells its job which children have it too.
- */
-export function sendUnmatched(
-  state: ForwardParts & Pick<SplitParts, 'waits' | 'dropped'>,
-  { job, isSpread, mismatch }: MatchCommand,
-): boolean {
-  const wait = state.waits.get(job);
-  if (wait === undefined) return false;
-  if (wait.timedOutAtMs === undefined && !wait.reads?.length && !isSpread && !mismatch)
-    return false;
-  state.waits.delete(job);
-  const children = state.family.unknownChildren(wait).map(({ child }) => child);
-  const partitions = [state.partition, ...children];
-  const message = { kind: 'unmatched', job, partitions, isSpread, mismatch } as const;
-  sendWaitMessage(state, originOf(job), wait.space, message, wait.layout);
-  return true;
+/** A1: stores or removes a wait, here and in the children that can have its matches. */
+export function receiveWait(state: ForwardParts, message: WaitMessage): void {
+  const { family, waits, outbox } = state;
+  const isRequest = message.kind === 'request';
+  const last = isRequest ? waits.ofJob(message.job.tuple) : waits.get(message.job);
+  const had = last === undefined ? [] : childrenWith(family.children, last);
+  const has = isRequest ? childrenWith(family.children, message) : [];
+  const send = ({ child }: Split, { space }: WaitRequest, wait: WaitMessage): unknown =>
+    outbox.add(child, { space, tuples: [], wait, isForwarded: true });
+  if (last !== undefined)
+    for (const split of had)
+      if (!has.includes(split)) send(split, last, { kind: 'end', job: last.job });
+  if (isRequest) {
+    for (const split of has) send(split, message, message);
+    waits.add(message);
+  } else waits.delete(message.job);
+}
+
+/** The splits whose children can have tuples that a job waits for. `splits` are those of one parent, the oldest first. */
+export function childrenWith(splits: readonly Split[], wait: WaitRequest): readonly Split[] {
+  const { space, slots = [] } = wait;
+  // An earlier split has moved the slots from here on.
+  let slotEnd = Number.POSITIVE_INFINITY;
+  let templates: readonly Template[] | undefined;
+  return splits.filter(({ cut: { slot, keys } }) => {
+    if (keys !== undefined && keys.space !== space) return false;
+    if (slots.length === 0) return true;
+    if (keys === undefined) {
+      const isMoved = slots.some((each) => each >= slot && each < slotEnd);
+      slotEnd = Math.min(slotEnd, slot);
+      return isMoved;
+    }
+    templates ??= allNeeds(wait).map(templateOf);
+    return slots.includes(slot) && templates.some((template) => mayMove(keys, template));
+  });
+}
+
+function mayMove(keys: KeyCut, { alternatives }: Template): boolean {
+  const tags = new KeyedTags(keys);
+  return alternatives.some((pattern) => (tags.hashPattern(pattern) ?? keys.hash) >= keys.hash);
 }
 
 function movedBy({ slot, keys }: Cut, all: readonly NewTuple[]): Set<NewTuple> {
@@ -62,32 +74,4 @@ function movedBy({ slot, keys }: Cut, all: readonly NewTuple[]): Set<NewTuple> {
   const moves = ({ bytes }: NewTuple): boolean =>
     tags.has(bytes, offsets.scan(bytes)) && tags.hashTuple(bytes, offsets) >= keys.hash;
   return new Set(all.filter(moves));
-}
-
-/** Y8: the child must learn which partitions the message means, because it gets it from another one. */
-function forwardedWait(
-  state: ForwardParts,
-  from: PartitionId,
-  wait: WaitMessage,
-): WaitMessage | undefined {
-  switch (wait.kind) {
-    case 'request':
-    case 'timeout':
-      return wait;
-    case 'unmatched':
-      return waitExists(state, wait.job) ? undefined : wait;
-    case 'matches': {
-      if (waitExists(state, wait.job)) return undefined;
-      // Copy the tuples, because the memory of the entry is reused.
-      return {
-        ...wait,
-        tuples: wait.tuples.map((tuple) => tuple.slice()),
-        from: wait.from ?? from,
-      };
-    }
-    case 'end':
-      return wait.hasTaken ? { ...wait, hasTaken: false, takenFrom: state.partition } : wait;
-    default:
-      return unreachable(wait);
-  }
 }

@@ -1,4 +1,4 @@
-/** The parent's half of a merge: adds the contents of a child that has closed (protocol M3, M4). */
+/** The parent's half of a merge: adds the contents of a child that has closed (protocol M3). */
 import { present } from '../../../base/assert.ts';
 import { counterOfRevision, type PartitionId, type Sequence } from '../../../base/ids.ts';
 import { outageMsMax } from '../../../base/limits.ts';
@@ -17,8 +17,7 @@ import { movedBy, moveTimers } from '../grid/move-timers.ts';
 import { allKeys } from '../grid/recent-takes.ts';
 import { UniqueKeys } from '../grid/unique-keys.ts';
 import { loadedJob } from '../jobs/job.ts';
-import { awaitsTuples, endSession, redriveWait } from '../jobs/job-life.ts';
-import { wakeWait } from '../jobs/waits.ts';
+import { endSession } from '../jobs/job-life.ts';
 import { resultBytes } from '../sessions/sessions.ts';
 import type { Row } from '../store/rows.ts';
 import { writeTuple } from '../tuples/write.ts';
@@ -66,9 +65,6 @@ export function addContents(state: SplitParts, contents: ChildContents, closing:
   for (const record of contents.requests)
     state.requests.inherit(record, closing.timestampMs, state);
   for (const { space, id } of contents.overflowed) state.readers.overflow(space, id);
-  // M4: no wait crosses a merge, because its messages name the child.
-  for (const row of rows) if (awaitsTuples(state, row)) redriveWait(state, row);
-  for (const wait of contents.waits) wakeWait(state, wait);
   const inherited = contents.sessions.map(({ known }) => known.session);
   const ended = [
     ...inherited.filter((session) => sessions.state(session) === 'ended'),
@@ -154,12 +150,5 @@ function takeBack(state: SplitParts, child: PartitionId, received: number): void
   for (const { number, space, tuples } of messages)
     if (number > received && !state.dropped.has(space))
       for (const tuple of tuples) writeTuple(state, space, tuple);
-  returnMessages(state, child, messages.at(-1)?.number ?? 0);
-}
-
-/** M5: removes the messages up to a number, because their receiver has merged. Their waits begin again. */
-export function returnMessages(state: SplitParts, to: PartitionId, last: number): void {
-  const messages = state.outbox.to(to).filter(({ number }) => number <= last);
-  state.outbox.delivered(to, last);
-  for (const { wait } of messages) if (wait?.kind === 'request') wakeWait(state, wait);
+  state.outbox.delivered(child, messages.at(-1)?.number ?? 0);
 }

@@ -2,7 +2,7 @@
 import type { Template } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
-import type { AttemptId, ClaimKey, Intent } from '../../../schema/gen/log.ts';
+import type { AttemptId, Intent } from '../../../schema/gen/log.ts';
 import { LockBudget, LockMatcher } from './lock-matcher.ts';
 import { noRow, type Row } from './rows.ts';
 import type { TupleStore } from './tuple-store.ts';
@@ -11,7 +11,7 @@ import type { TupleStore } from './tuple-store.ts';
 const itemBytes = 150;
 
 /** What a part of a transaction changes and has read. */
-export type Footprint = Omit<Intent, 'attempt' | 'wait' | 'age'>;
+export type Footprint = Omit<Intent, 'attempt' | 'age'>;
 
 /** The locks of one space. A change excludes other changes and reads, but reads share a lock. */
 class SpaceLocks {
@@ -25,7 +25,7 @@ class SpaceLocks {
 
 export class Intents {
   /** For the leader. Called after the effects of the intent. */
-  onEnded: ((intent: Intent) => void) | undefined;
+  onEnded: ((intent: Intent, hasCommitted: boolean) => void) | undefined;
   /** The tuples whose leases or claims an intent has prolonged, and their new ends. Only the leader uses it; snapshots omit it. */
   readonly overdue: Map<TupleId, number> = new Map();
   readonly #tuples: TupleStore;
@@ -56,8 +56,8 @@ export class Intents {
     return [...(this.#spaces.get(space)?.intents ?? [])];
   }
 
-  get(name: AttemptId | ClaimKey): Intent | undefined {
-    return this.#byName.get(nameOf(name));
+  get(attempt: AttemptId): Intent | undefined {
+    return this.#byName.get(nameOf(attempt));
   }
 
   has(intent: Intent): boolean {
@@ -67,7 +67,7 @@ export class Intents {
   add(intent: Intent): void {
     const locks = this.#spaces.get(intent.space) ?? new SpaceLocks();
     this.#spaces.set(intent.space, locks);
-    this.#byName.set(nameOf(intent.attempt ?? intent.wait), intent);
+    this.#byName.set(nameOf(intent.attempt), intent);
     this.#bytes += bytesOf(intent);
     locks.intents.add(intent);
     for (const { tuple } of intent.effects) if (tuple) locks.changedTuples.set(tuple, intent);
@@ -81,7 +81,7 @@ export class Intents {
     const locks = this.#spaces.get(intent.space);
     if (!locks?.intents.delete(intent)) return;
     if (locks.intents.size === 0) this.#spaces.delete(intent.space);
-    this.#byName.delete(nameOf(intent.attempt ?? intent.wait));
+    this.#byName.delete(nameOf(intent.attempt));
     this.#bytes -= bytesOf(intent);
     for (const { tuple } of intent.effects) if (tuple) locks.changedTuples.delete(tuple);
     for (const key of intent.changedKeys) locks.changedKeys.delete(key);
@@ -183,12 +183,9 @@ export class Intents {
   }
 }
 
-/** Identifies an attempt or a wait. */
-export function nameOf(name: AttemptId | ClaimKey | undefined): string {
-  if (name === undefined) return '';
-  return 'home' in name
-    ? `${name.home}/${name.leadership}/${name.counter}`
-    : `${name.tuple}@${name.revision}`;
+/** Identifies an attempt. */
+export function nameOf(attempt: AttemptId | undefined): string {
+  return attempt === undefined ? '' : `${attempt.home}/${attempt.leadership}/${attempt.counter}`;
 }
 
 function first<Item>(

@@ -28,9 +28,8 @@ import {
   type UniqueKey,
   withOldFields,
 } from '../grid/key-checks.ts';
-import { claimExists, interruption } from '../jobs/job-life.ts';
+import { canBeTaken, claimExists, interruption, waitExists } from '../jobs/job-life.ts';
 import { roomBytes, stepsProblem, withStep } from '../jobs/steps.ts';
-import { canBeTaken } from '../jobs/waits.ts';
 import { noRow, type Row } from '../store/rows.ts';
 
 const offsets = new FieldOffsets();
@@ -210,10 +209,14 @@ export class Plan {
     return this.#claimedByOther(draft) ?? remove(draft);
   }
 
-  #claim({ claim, step }: ClaimAction, position: number): Obstacle | undefined {
+  #claim({ claim, step, isWait }: ClaimAction, position: number): Obstacle | undefined {
     const state = this.#state;
-    if (!claimExists(state, this.#space, claim)) return veto(rejected('claim-ended'));
     const row = state.tuples.rowOf(claim.tuple);
+    // A job whose lease is over would lose the matches of its wait.
+    const exists = isWait
+      ? waitExists(state, claim) && !state.tuples.rows.isExpired(row, state.timestampMs)
+      : claimExists(state, this.#space, claim);
+    if (!exists) return veto(rejected('claim-ended'));
     const draft = this.#draftWithRow(row, position);
     if (!('row' in draft)) return draft;
     if (interruption(state, row, state.timestampMs) !== undefined)

@@ -9,6 +9,8 @@ type OutboxNumbers = Pick<SnapshotHeader, 'sent' | 'received' | 'outboxBase'>;
 
 /** Approximate memory of a tuple in an outbox message without its bytes, and of any other part. */
 const tupleBytes = 200;
+/** The same for the id of a read. */
+const readBytes = 32;
 
 /**
  * The messages for other partitions that are not delivered yet
@@ -137,8 +139,10 @@ function placesOf(numbers: NumberMap<number>): OutboxMessagePlace[] {
 export function bytesOf({ tuples, resolution, wait, closed }: OutboxMessage): number {
   let bytes = (resolution ?? wait ?? closed) === undefined ? 0 : tupleBytes;
   bytes += closed?.contents.length ?? 0;
-  if (wait?.kind === 'request') bytes += wait.template.length;
-  for (const match of wait?.kind === 'matches' ? wait.tuples : []) bytes += match.length;
+  if (wait?.kind === 'request') {
+    bytes += (wait.need?.template.length ?? 0) + readBytes * (wait.reads?.length ?? 0);
+    for (const { template } of wait.kept ?? []) bytes += template.length;
+  }
   for (const tuple of tuples) bytes += tupleBytes + tuple.bytes.length + (tuple.trace?.length ?? 0);
   return bytes;
 }

@@ -1,13 +1,5 @@
 /** The jobs of one definition, and which of them can run next (semantics 7.7 to 7.12). */
-import {
-  decodeValue,
-  FieldOffsets,
-  locate,
-  located,
-  NumberMap,
-  numberOf,
-  StoredTag,
-} from '@tuplet/proto';
+import { FieldOffsets, NumberMap } from '@tuplet/proto';
 import type { TupleId } from '../../../../base/ids.ts';
 import type { Share } from '../../../../schema/gen/coordination.ts';
 import type { Definition, Limit } from '../../../../schema/gen/log.ts';
@@ -16,7 +8,7 @@ import type { Defined } from '../../../partition/grid/definitions.ts';
 import { allKeys } from '../../../partition/grid/recent-takes.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import type { TupleStore } from '../../../partition/store/tuple-store.ts';
-import { numberIn } from '../search.ts';
+import { priorityOf, weightKeyOf } from '../../../partition/jobs/wait-requests.ts';
 import type { JobColumns, Status } from './job-columns.ts';
 import { QueueIndex } from './queue-index.ts';
 import type { TemplateIndex } from './template-index.ts';
@@ -40,6 +32,8 @@ export class Key {
   delayed = 0;
   reserved = 0;
   running = 0;
+  /** How many of the reserved jobs count as gone: see `Queues.supposeGone`. */
+  gone = 0;
   /** Number of ready jobs that continue after a wait, and of reserved jobs that do not. */
   resuming = 0;
   starting = 0;
@@ -124,6 +118,7 @@ export class Queue {
   readonly #freeNumbers: number[] = [];
   #ready = 0;
   #running = 0;
+  #gone = 0;
   /** How many ready jobs could begin now without the total limits. */
   #unblocked = 0;
   /** The sums of these fields of all keys. */
@@ -236,6 +231,14 @@ export class Queue {
     index.offer(key, this.#oldestOf(key));
   }
 
+  /** Lets one more reserved job of a key, or one less, count only towards rates. */
+  countGone(key: Key, by: 1 | -1): void {
+    this.#withdraw(key);
+    key.gone += by;
+    this.#gone += by;
+    this.#offer(key);
+  }
+
   /** Call it when a key's rate limit has changed. Returns whether it has jobs. */
   refresh(hash: number): boolean {
     const key = this.#keys.get(hash);
@@ -247,7 +250,7 @@ export class Queue {
 
   #add(row: Row): Key {
     const { tuples, columns } = this.#host;
-    const { key: fields, priority, isOrdered, isFair, perKey } = this.definition;
+    const { key: fields, isOrdered, isFair, perKey } = this.definition;
     const hasKeys = isOrdered || isFair || isLimit(perKey);
     const bytes = tuples.scanWith(row, hasKeys ? fields : [], offsets);
     const hash = hasKeys ? this.defined.hashKey(bytes, offsets) : 1;
@@ -257,23 +260,14 @@ export class Queue {
       key.restedAtMs = tuples.rows.writtenAtMs(row);
       this.#keys.set(hash, key);
     }
-    // NaN counts as 0. Infinity would be equal to the position before all jobs.
-    const number = (priority && Number(numberIn(tuples, row, priority))) || 0;
-    columns.add(row, key, Math.min(number, Number.MAX_VALUE));
+    columns.add(row, key, priorityOf(tuples, row, this.definition));
     return key;
   }
 
   /** `offsets` must have the fields of the tuple. */
   #weightOf(bytes: Uint8Array): number {
-    const [first] = this.definition.key;
-    if (this.#weights.size === 0 || first === undefined || !locate(first, bytes, offsets)) return 1;
-    // Lists and records have no weights, and long ones take long to decode.
-    const kind = bytes[located.start];
-    if (kind === StoredTag.LIST || kind === StoredTag.RECORD) return 1;
-    const value = decodeValue(bytes.subarray(located.start, located.end));
-    return (
-      this.#weights.get(typeof value === 'string' ? value : String(numberOf(value) ?? '')) ?? 1
-    );
+    const name = this.#weights.size > 0 ? weightKeyOf(this.definition, bytes, offsets) : undefined;
+    return (name === undefined ? undefined : this.#weights.get(name)) ?? 1;
   }
 
   #isListed(status: Status): boolean {
@@ -318,14 +312,15 @@ export class Queue {
   #offer(key: Key): void {
     const { perKey, isOrdered } = this.definition;
     const oldest = this.#oldestOf(key);
+    const begun = key.reserved + key.running - key.gone;
     const isFree =
-      key.reserved + key.running === 0 && this.#host.columns.status(oldest) === 'ready';
+      begun === 0 && this.#host.columns.status(oldest) === 'ready';
     const starts = key.ready === 0 ? 0 : this.#starts(perKey, key.hash, key.starting);
     const resuming = isOrdered ? Number(this.#host.columns.resuming.has(oldest)) : key.resuming;
     const room =
       key.ready === 0
         ? 0
-        : Math.min(freeSlots(perKey, key.reserved + key.running), starts + resuming);
+        : Math.min(freeSlots(perKey, begun), starts + resuming);
     key.room = isOrdered ? Math.min(room, Number(isFree)) : room;
     key.canStart = starts > 0;
     key.resumable = Math.min(key.room, resuming);
@@ -349,7 +344,7 @@ export class Queue {
 
   #totalRoom(): number {
     const { total } = this.definition;
-    const begun = this.reserved.size + this.#running;
+    const begun = this.reserved.size + this.#running - this.#gone;
     const slots = freeSlots(total, begun, this.share);
     return Math.min(slots, this.#totalStarts() + this.#resumable);
   }

@@ -81,11 +81,10 @@ export class Queues implements RowObserver {
   /** The indexes of templates that have not read all tuples. */
   readonly #builds = new Map<TemplateIndex, Queue>();
   #plans = new WeakMap<Template, Plan & { readonly space: SpaceId }>();
-  /** The tuples that entries in flight give to waiting jobs. Unlike those of takes, they are not locked. */
-  readonly #matched = new Set<TupleId>();
   /** The last tuple that was removed. It is still in its row while other observers end their locks. */
   #removed: TupleId | undefined;
   readonly #supposed: Row[] = [];
+  readonly #supposedGone: Key[] = [];
   readonly #temporary: [Queue, TemplateIndex][] = [];
   /** When rate limits have room again, by the hash of the key or the number of the queue. */
   readonly #times = new DeadlineHeap();
@@ -208,7 +207,23 @@ export class Queues implements RowObserver {
     if (this.#columns.key(row)?.queue.move(row, status) !== undefined) this.#supposed.push(row);
   }
 
+  /**
+   * Lets a job that a transaction takes count as gone until `endSuppositions`. It never runs, so the same transaction
+   * can take the next one of its key.
+   */
+  supposeGone(row: Row): void {
+    if (this.#columns.status(row) === 'ready') this.suppose(row, 'reserved');
+    const key = this.#columns.key(row);
+    if (key === undefined || this.#columns.status(row) !== 'reserved') return;
+    key.queue.countGone(key, 1);
+    this.#supposedGone.push(key);
+  }
+
   endSuppositions(): void {
+    while (this.#supposedGone.length > 0) {
+      const key = this.#supposedGone.pop() as Key;
+      key.queue.countGone(key, -1);
+    }
     if (this.#supposed.length + this.#temporary.length === 0) return;
     for (const [queue, index] of this.#temporary.splice(0))
       queue.templates = queue.templates.filter((each) => each !== index);
@@ -298,19 +313,12 @@ export class Queues implements RowObserver {
     if (queue !== undefined) this.#move(queue, row, this.#statusOf(queue, row));
   }
 
-  /** Call it when an entry gives a tuple to a waiting job, and when that entry was applied. */
-  setMatched(tuple: TupleId, isMatched: boolean): void {
-    if (isMatched) this.#matched.add(tuple);
-    else this.#matched.delete(tuple);
-    this.lockChanged(tuple);
-  }
-
   #statusOf(queue: Queue, row: Row): Status {
     const { state, locks } = this.#context;
     const { rows } = state.tuples;
     const id = state.tuples.idOf(row);
     if (rows.isHeld(row)) return 'running';
-    if (rows.isReady(row) && (locks.isTaken(id) || this.#matched.has(id))) return 'reserved';
+    if (rows.isReady(row) && locks.isTaken(id)) return 'reserved';
     if (!queue.isBuilt && this.#uncounted.has(queue.defined.space)) return 'absent';
     // An older job of its key may not be known yet.
     const unread = queue.isBuilt ? noRow : (this.#unread.get(queue.defined.space) ?? noRow);
@@ -380,7 +388,7 @@ export class Queues implements RowObserver {
     const begun: TupleId[] = [];
     for (const row of state.heldRows())
       if (state.tuples.rows.space(row) === space) begun.push(state.tuples.idOf(row));
-    this.#uncounted.set(space, [...begun, ...locks.taken(), ...this.#matched].reverse());
+    this.#uncounted.set(space, [...begun, ...locks.taken()].reverse());
     this.resume(0);
   }
 

@@ -1,0 +1,50 @@
+/** Parks a call until other calls or entries are out of its way. */
+import type { TupleId } from '../../../base/ids.ts';
+import type { Intent } from '../../../schema/gen/log.ts';
+import type { LeaderContext } from './leader-context.ts';
+
+/** How long a change waits for a tuple that a client has, in ms (semantics 3.16, 3.17, 5.29). */
+export const busyMsMax = 5_000;
+/** A call gives up after it has waited this long for an intent, in ms. By then, its router has done so. */
+const intentMsMax = 10_000;
+
+/** Calls `resume` when the claim or the hand-over of a tuple may have ended, or soon after the monotonic `untilMs`. */
+export function awaitClient(
+  context: LeaderContext,
+  tuple: TupleId,
+  untilMs: number,
+  resume: () => void,
+): void {
+  context.parked.park(tuple, resume, { untilMs, age: Number.POSITIVE_INFINITY });
+  // The tuple's receipt can be one of the entries that wait.
+  context.proposeWaiting();
+}
+
+/**
+ * T4: calls `resume` when these intents have ended, which can be now. Newer transactions must give way. If an intent
+ * lasts too long, calls `giveUp` instead.
+ */
+export function awaitIntents(
+  context: LeaderContext,
+  intents: readonly Intent[],
+  age: number,
+  resume: () => void,
+  giveUp?: () => void,
+): void {
+  const { state, parked, nowMs } = context;
+  const open = intents.filter((intent) => state.intents.has(intent));
+  const last = open.at(-1);
+  for (const intent of open) if (age < intent.age) context.wound(intent);
+  if (last === undefined) {
+    resume();
+    return;
+  }
+  const again = (): void =>
+    giveUp && state.intents.has(last) ? giveUp() : awaitIntents(context, open, age, resume, giveUp);
+  parked.park(last, again, { age, untilMs: giveUp && nowMs + intentMsMax });
+}
+
+/** What a call parks on until the queues of a space are built, or have got their share of a limit (G3, G4). */
+export function queuesOfSpace(space: number): string {
+  return `queues of space ${space}`;
+}

@@ -1,0 +1,107 @@
+/** What the wait queue knows of its waiters. */
+import type { CompiledMatcher, Template } from '@tuplet/proto';
+import { present } from '../../../base/assert.ts';
+import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import type { Query } from '../../../schema/gen/coordination.ts';
+import type { Row } from '../../partition/store/rows.ts';
+import type { Queue } from '../search/queues/queue.ts';
+import { type Link, type Ranked, RankedList } from '../search/ranked-list.ts';
+import type { IndexEntry, Waiting } from '../search/waiting-index.ts';
+import type { FairShare } from './fair-shares.ts';
+
+/**
+ * What a tuple means to a waiter that it matches. `fits`: it can be served. `busy`: it will be, when the tuple is
+ * released. `lacks`: it needs more. `none`: it has no use for the tuple.
+ */
+export type Verdict = 'fits' | 'busy' | 'lacks' | 'none';
+
+/** Serves one kind of waiter. A waiter that gets its tuples must leave the queue. */
+export interface Service<W extends Waiter = Waiter> {
+  judge(waiter: W, row: Row): Verdict;
+  /** It is the turn of this waiter, and the row fits. */
+  serve(waiter: W, row: Row): void;
+  /** It may have missed a match, and must search. */
+  search(waiter: W): void;
+}
+
+/**
+ * What a waiter uses up: whole tuples, or the numbers that its template bounds on one side. Waiters compete if their
+ * demands share a bit, so one that refills a record never stands behind one that empties it.
+ */
+export type Demand = bigint;
+
+export const wholeTuples: Demand = 1n;
+
+export function demandOf({ alternatives }: Template): Demand {
+  let demand = 0n;
+  for (const { matchers } of alternatives)
+    for (const [field, matcher] of matchers.entries()) {
+      const side = boundedSide(matcher);
+      if (side !== undefined) demand |= (side === 'lower' ? 2n : 4n) << BigInt(2 * field);
+    }
+  return demand;
+}
+
+/** Undefined unless a matcher is a range of numbers with exactly one bound. */
+export function boundedSide(matcher: CompiledMatcher): 'lower' | 'upper' | undefined {
+  if (matcher.kind !== 'number-range') return undefined;
+  const [hasLower, hasUpper] = [matcher.lower > -Infinity, matcher.upper < Infinity];
+  if (hasLower === hasUpper) return undefined;
+  return hasLower ? 'lower' : 'upper';
+}
+
+export interface Waiter extends Ranked {
+  readonly space: SpaceId;
+  /** It is asked about the tuples that match this template. It needs `min` of them at once. */
+  readonly query: Query;
+  readonly demand: Demand;
+  /** Undefined unless its definition is fair. */
+  readonly share: FairShare | undefined;
+  readonly service: Service;
+  /** Set while it is in the queue. */
+  lane: Lane | undefined;
+  link: Link<Waiter> | undefined;
+}
+
+/** Waiters that want the same. If the first one cannot be served, none can, so only that one costs time. */
+export class Lane extends RankedList<Waiter> implements Waiting {
+  /** Undefined if no other waiter can join. */
+  readonly key: string | undefined;
+  readonly space: SpaceId;
+  readonly needsSeveral: boolean;
+  entry: IndexEntry | undefined = undefined;
+  /** How many more matches must arrive before another search can succeed. */
+  lacking = 0;
+  /** The queues of jobs that can hold its matches back. */
+  queues: readonly Queue[] | undefined = undefined;
+  /** Q6: the tuples that later waiters must leave to its first one, and since when, in monotonic ms. */
+  blocked: Set<TupleId> | undefined = undefined;
+  blocksSinceMs: number | undefined = undefined;
+
+  constructor(key: string | undefined, { space, query }: Waiter) {
+    super();
+    this.key = key;
+    this.space = space;
+    this.needsSeveral = query.min > 1;
+  }
+
+  get head(): Waiter {
+    return present(this.first, 'a lane must have a waiter').item;
+  }
+
+  get query(): Query {
+    return this.head.query;
+  }
+
+  get priority(): number {
+    return this.head.priority;
+  }
+
+  get sinceMs(): number {
+    return this.head.sinceMs;
+  }
+
+  get serial(): number {
+    return this.head.serial;
+  }
+}

@@ -1,0 +1,338 @@
+/**
+ * Decides which waiter gets a tuple (protocol Q1, Q6). Takes, transactions and jobs all wait here, and differ only in
+ * their `Service`. After `serve`, no waiter has a free match, so a new tuple is only compared with the waiters, and a
+ * new waiter only with the tuples.
+ */
+import { FieldOffsets, matching } from '@tuplet/proto';
+import { present } from '../../../base/assert.ts';
+import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import { SetMap } from '../../../base/set-map.ts';
+import type { PartitionState } from '../../partition/partition-state.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
+import { rowBytes, work } from '../search/comparison-budget.ts';
+import type { Queue } from '../search/queues/queue.ts';
+import type { Queues } from '../search/queues/queues.ts';
+import { compareRanked, isBefore, type Ranked } from '../search/ranked-list.ts';
+import { WaitingIndex } from '../search/waiting-index.ts';
+import { type Demand, Lane, type Waiter, wholeTuples } from './lane.ts';
+import type { Locks } from './locks.ts';
+
+/** Finding the waiter for one job costs about as much as the searches of this many lanes. */
+const lanesPerHead = 4;
+/** A lane forgets the blocked tuples that are gone whenever it has this many more. */
+const pruneEvery = 4_096;
+
+/** What the wait queue needs of its leader. */
+interface QueueContext {
+  readonly state: PartitionState;
+  readonly queues: Queues;
+  readonly locks: Locks;
+  /** Tuples that are new, changed or released. */
+  readonly freed: TupleId[];
+  readonly nowMs: number;
+}
+
+/** A call that asks whether it may have a tuple. */
+export interface Asker {
+  readonly demand: Demand;
+  /** Whether a waiter comes before it. That is never true of itself. */
+  isBehind(waiter: Waiter): boolean;
+}
+
+const offsets = new FieldOffsets();
+
+export class WaitQueue {
+  readonly #context: QueueContext;
+  readonly #lanes = new Map<string, Lane>();
+  readonly #index = new WaitingIndex<Lane>((lane) => this.#due.add(lane));
+  /** The lanes that must search, because they may have missed a match. */
+  readonly #due = new Set<Lane>();
+  readonly #byQueue = new SetMap<Queue, Lane>();
+  readonly #blocking = new Set<Lane>();
+  readonly #needingSeveral = new Set<Lane>();
+  #count = 0;
+  #recordWaiters = 0;
+
+  constructor(context: QueueContext) {
+    this.#context = context;
+  }
+
+  /** Number of waiters. */
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Whether lanes must search in the next turn. */
+  get hasDue(): boolean {
+    return this.#due.size > 0;
+  }
+
+  /** Whether a waiter may want a tuple in this state. Only takes need a ready one. */
+  mayWant(row: Row): boolean {
+    const { rows } = this.#context.state.tuples;
+    return rows.isReady(row) ? this.#count > 0 : this.#recordWaiters > 0 && rows.isPresent(row);
+  }
+
+  /** Waiters with the same key must want the same, and have the same priority and share. */
+  add(waiter: Waiter, key: string | undefined): void {
+    const known = key === undefined ? undefined : this.#lanes.get(key);
+    const lane = known ?? new Lane(key, waiter);
+    waiter.lane = lane;
+    waiter.link = { item: waiter, previous: undefined, next: undefined };
+    lane.insert(waiter.link);
+    this.#countWaiter(waiter, 1);
+    if (known === undefined) {
+      if (key !== undefined) this.#lanes.set(key, lane);
+      if (lane.needsSeveral) this.#needingSeveral.add(lane);
+      this.#index.add(lane);
+      this.followQueues(lane);
+    } else if (lane.head === waiter) this.#index.move(lane);
+  }
+
+  /** Does nothing if the waiter is not in the queue. */
+  remove(waiter: Waiter): void {
+    const { lane, link } = waiter;
+    if (lane === undefined || link === undefined) return;
+    const wasHead = lane.first === link;
+    lane.remove(link);
+    waiter.lane = undefined;
+    waiter.link = undefined;
+    this.#countWaiter(waiter, -1);
+    if (wasHead) this.#unblock(lane);
+    if (lane.first === undefined) this.#drop(lane);
+    else if (wasHead) this.#index.move(lane);
+  }
+
+  /** Lets the first waiter of a lane search soon. */
+  recheck(lane: Lane): void {
+    if (lane.first !== undefined) this.#due.add(lane);
+  }
+
+  /** Call it when waiters that have kept tuples from others may no longer do so. */
+  unblockAll(): void {
+    for (const lane of this.#blocking) this.#unblock(lane);
+  }
+
+  // Tuples
+
+  /** Q1: gives the freed tuples to their waiters. */
+  serve(): void {
+    const tuples = this.#context.freed.splice(0);
+    if (this.#count === 0) return;
+    if (tuples.length > 1) tuples.sort((one, other) => one - other);
+    const distinct = tuples.filter((tuple, at) => tuple !== tuples[at - 1]);
+    // A waiter that needs several must see the whole delivery before a later one gets a part of it.
+    if (this.#needingSeveral.size > 0)
+      for (const tuple of distinct)
+        for (const lane of this.lanesFor(this.#context.state.tuples.rowOf(tuple))) lane.lacking -= 1;
+    for (const tuple of distinct) this.offer(tuple);
+  }
+
+  /** Serves the waiters that a tuple fits, in their order, until it is used up. */
+  offer(tuple: TupleId): void {
+    const { state, locks } = this.#context;
+    const row = state.tuples.rowOf(tuple);
+    const bytes = locks.isTaken(tuple) ? undefined : this.#bytesOf(row);
+    if (bytes === undefined) return;
+    const isStrict = this.isStrict(row);
+    let passed: Set<Lane> | undefined;
+    let blocked: Demand = 0n;
+    const isNext = (lane: Lane): boolean => {
+      if (passed?.has(lane) || (blocked !== 0n && (blocked & lane.head.demand) !== 0n)) return false;
+      const verdict = lane.head.service.judge(lane.head, row);
+      return verdict !== 'none' && (isStrict || verdict !== 'lacks');
+    };
+    while (this.#count > 0 && !locks.isTaken(tuple)) {
+      const lane = this.#first(row, bytes, isNext);
+      if (lane === undefined) return;
+      const { head } = lane;
+      const verdict = head.service.judge(head, row);
+      if (verdict === 'busy') return;
+      if (verdict === 'fits') head.service.serve(head, row);
+      if (head.lane === undefined) continue;
+      passed ??= new Set();
+      passed.add(lane);
+      if (!isStrict) continue;
+      blocked |= head.demand;
+      this.#block(lane, tuple);
+    }
+  }
+
+  /** Lets lanes search, until they have compared about `bytesMax`. */
+  resume(bytesMax: number): void {
+    const end = matching.bytes + bytesMax;
+    for (const lane of this.#due) {
+      if (matching.bytes >= end) return;
+      // A search costs something even if it finds no tuple to compare.
+      matching.bytes += rowBytes;
+      this.#due.delete(lane);
+      const { head } = lane;
+      head.service.search(head);
+      if (head.lane === undefined) this.recheck(lane);
+    }
+  }
+
+  /** The first waiter that matches a tuple which is about to be written, unless it must search. */
+  firstFor(space: SpaceId, bytes: Uint8Array): Waiter | undefined {
+    const lane = this.#index.first(space, bytes, offsets.scan(bytes));
+    return lane === undefined || this.#due.has(lane) ? undefined : lane.head;
+  }
+
+  /** The first waiter that a tuple can serve, now or when it is released. */
+  nextFor(row: Row): Waiter | undefined {
+    const bytes = this.#bytesOf(row);
+    return bytes && this.#first(row, bytes, (lane) => canBeServed(lane, row))?.head;
+  }
+
+  /** Q3, Q6: whether a call must leave a tuple to a waiter. */
+  keepsFrom(row: Row, asker: Asker): boolean {
+    const bytes = this.#bytesOf(row);
+    if (bytes === undefined) return false;
+    const isStrict = this.isStrict(row);
+    const lane = this.#first(row, bytes, (each) => {
+      const { head } = each;
+      if (!isStrict || (head.demand & asker.demand) === 0n) return canBeServed(each, row);
+      return head.service.judge(head, row) !== 'none';
+    });
+    if (lane === undefined || !asker.isBehind(lane.head)) return false;
+    this.#block(lane, this.#context.state.tuples.idOf(row));
+    return true;
+  }
+
+  /** Whether the definition of a tuple forbids overtaking. */
+  isStrict(row: Row): boolean {
+    const { definitions, tuples } = this.#context.state;
+    if (!definitions.hasStrict(tuples.rows.space(row))) return false;
+    return definitions.ofRow(row)?.definition.forbidsOvertaking === true;
+  }
+
+  /** The lanes whose templates match a tuple, in no particular order. */
+  lanesFor(row: Row): readonly Lane[] {
+    const bytes = this.#bytesOf(row);
+    const { rows } = this.#context.state.tuples;
+    return bytes ? this.#index.all(rows.space(row), bytes, offsets.scan(bytes)) : [];
+  }
+
+  // Queues of jobs
+
+  /** Makes a lane search again whenever an order or a limit may let one of its matches run. */
+  followQueues(lane: Lane): void {
+    if (lane.head.demand !== wholeTuples) return;
+    const queues = this.#context.queues.plan(lane.space, lane.query.template)?.queues;
+    if (queues === lane.queues) return;
+    this.#leaveQueues(lane);
+    lane.queues = queues;
+    for (const queue of queues ?? []) this.#byQueue.add(queue, lane);
+  }
+
+  /** W1: a job of this queue may have become able to run. */
+  open(queue: Queue): void {
+    const lanes = this.#byQueue.get(queue);
+    if (lanes.size === 0 || !queue.hasNext) return;
+    const { tuples } = this.#context.state;
+    for (const lane of this.#needingSeveral) if (lanes.has(lane)) lane.lacking = 0;
+    // Most waiters match every job of their queue.
+    for (let row = queue.next(queue.all), last = noRow; row !== noRow && row !== last; ) {
+      this.offer(tuples.idOf(row));
+      [last, row] = [row, queue.next(queue.all)];
+    }
+    if (!queue.hasNext) return;
+    // Of ordered keys, only the heads can run. If they are few, it is cheaper to look up their waiters.
+    const heads = queue.definition.isOrdered && queue.all.heads(lanes.size / lanesPerHead);
+    if (heads) for (const row of heads) this.offer(tuples.idOf(row));
+    else this.#searchInOrder(queue, [...lanes].sort(compareRanked));
+  }
+
+  /** The queues of a space have changed. */
+  rebuilt(space: SpaceId): void {
+    const queues = [...this.#byQueue.keys()].filter(({ defined }) => defined.space === space);
+    const lanes = new Set(queues.flatMap((queue) => [...this.#byQueue.get(queue)]));
+    for (const lane of [...lanes].sort(compareRanked)) {
+      this.followQueues(lane);
+      this.#due.add(lane);
+    }
+  }
+
+  #searchInOrder(queue: Queue, lanes: readonly Lane[]): void {
+    for (const lane of lanes)
+      for (let last: Waiter | undefined; queue.hasNext && lane.first && lane.head !== last; ) {
+        last = lane.head;
+        matching.bytes += rowBytes;
+        if (matching.bytes < work.comparedEnd) last.service.search(last);
+        else this.#due.add(lane);
+      }
+  }
+
+  /** Semantics 16.2: of the lanes with the highest priority, each fair definition chooses one, and the oldest wins. */
+  #first(row: Row, bytes: Uint8Array, accepts: (lane: Lane) => boolean): Lane | undefined {
+    const space = this.#context.state.tuples.rows.space(row);
+    const oldest = this.#index.first(space, bytes, offsets.scan(bytes), accepts);
+    if (oldest?.head.share === undefined) return oldest;
+    const chosen = new Map<object | undefined, Lane>([[oldest.head.share.rivals, oldest]]);
+    for (const lane of this.#index.all(space, bytes, offsets.scan(bytes))) {
+      if (lane.priority !== oldest.priority) continue;
+      const rivals = lane.head.share?.rivals;
+      const best = chosen.get(rivals);
+      if ((best === undefined || hasEarlierTurn(lane.head, best.head)) && accepts(lane))
+        chosen.set(rivals, lane);
+    }
+    return present([...chosen.values()].sort(compareRanked)[0], 'a lane must be chosen');
+  }
+
+  /** Undefined if no waiter can want the tuple. */
+  #bytesOf(row: Row): Uint8Array | undefined {
+    const { tuples, timestampMs } = this.#context.state;
+    if (row === noRow || !this.mayWant(row) || tuples.rows.isExpired(row, timestampMs))
+      return undefined;
+    // One entry can free the next job of every key, so large ones must fit into the limit for comparisons.
+    if (tuples.canSpill(row) && !this.#index.wantsTuple(tuples.rows.space(row))) return undefined;
+    if (tuples.rows.stubBytes(row) > 0) matching.bytes += tuples.rows.size(row);
+    return tuples.bytesOf(row);
+  }
+
+  #block(lane: Lane, tuple: TupleId): void {
+    const { state, nowMs } = this.#context;
+    const blocked = lane.blocked ?? new Set();
+    lane.blocked = blocked;
+    lane.blocksSinceMs ??= nowMs;
+    this.#blocking.add(lane);
+    if (blocked.has(tuple) || blocked.add(tuple).size % pruneEvery !== 0) return;
+    for (const each of blocked) if (state.tuples.rowOf(each) === noRow) blocked.delete(each);
+  }
+
+  #unblock(lane: Lane): void {
+    if (!this.#blocking.delete(lane)) return;
+    for (const tuple of lane.blocked ?? []) this.#context.freed.push(tuple);
+    lane.blocked = undefined;
+    lane.blocksSinceMs = undefined;
+  }
+
+  #drop(lane: Lane): void {
+    if (lane.key !== undefined) this.#lanes.delete(lane.key);
+    this.#index.remove(lane);
+    this.#due.delete(lane);
+    this.#needingSeveral.delete(lane);
+    this.#leaveQueues(lane);
+  }
+
+  #leaveQueues(lane: Lane): void {
+    for (const queue of lane.queues ?? []) this.#byQueue.delete(queue, lane);
+  }
+
+  #countWaiter({ demand }: Waiter, by: 1 | -1): void {
+    this.#count += by;
+    if (demand !== wholeTuples) this.#recordWaiters += by;
+  }
+}
+
+function canBeServed({ head }: Lane, row: Row): boolean {
+  const verdict = head.service.judge(head, row);
+  return verdict === 'fits' || verdict === 'busy';
+}
+
+/** Whether a waiter comes before a rival. */
+export function hasEarlierTurn(one: Pick<Waiter, 'share'> & Ranked, other: typeof one): boolean {
+  const lead = (other.share?.turn ?? 0) - (one.share?.turn ?? 0);
+  // Sums of 1 / weight are not exact.
+  return Math.abs(lead) > 1e-9 ? lead > 0 : isBefore(one, other);
+}

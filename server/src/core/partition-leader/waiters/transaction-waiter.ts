@@ -1,0 +1,175 @@
+/**
+ * A transaction in the wait queue, of a call or of a job:
+ *
+ *     queued ──▶ reserved ──▶ its commit, its next wait or the end of its job removes it
+ *       ▲  ▲        │  │
+ *       │  └────────┘  ▼        an earlier waiter or a change has taken its tuples, or its workers are stalled
+ *       └────────── absent      its reservation has lapsed, until its transaction runs here again
+ */
+import { matching, type Template } from '@tuplet/proto';
+import { present } from '../../../base/assert.ts';
+import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import type { Query } from '../../../schema/gen/coordination.ts';
+import type { ClaimKey, Need, Place } from '../../../schema/gen/log.ts';
+import { templateOf } from '../../partition/jobs/wait-table.ts';
+import { rowBytes } from '../search/comparison-budget.ts';
+import type { Link, Ranked } from '../search/ranked-list.ts';
+import type { SlicedSearch } from '../search/searches.ts';
+import type { FairShare } from '../wait-queue/fair-shares.ts';
+import {
+  type Demand,
+  demandOf,
+  type Lane,
+  type Service,
+  type Waiter,
+  wholeTuples,
+} from '../wait-queue/lane.ts';
+import type { Reservation, WokenWaiter } from '../wait-queue/reservations.ts';
+import { amountOf, matches, plus, withoutBounds } from './needs.ts';
+
+/** Compiling a template costs as much as comparing this many bytes, and its own size. */
+const compileBytes = 16 * rowBytes;
+/** A waiter keeps its compiled template if that needs at most this many bytes. */
+const keptTemplateBytesMax = 2_048;
+
+/** Identifies a transaction through its runs. Ids of jobs and of calls can be equal. */
+export function ownerOf({ owner, isJob }: Pick<Place, 'owner' | 'isJob'>): number {
+  return isJob ? owner : -owner;
+}
+
+/** Tells a transaction to run again. */
+export interface Alarm {
+  ring(waiter: TransactionWaiter): void;
+  /** The waiter has left. */
+  stop(waiter: TransactionWaiter): void;
+}
+
+export interface WaiterOptions extends Ranked {
+  readonly space: SpaceId;
+  /** See `ownerOf`. */
+  readonly owner: number;
+  /** The wait of its job. Undefined for a call. */
+  readonly job: ClaimKey | undefined;
+  /** Undefined if it only waits for a change of its reads. */
+  readonly need: Need | undefined;
+  /** Whether other partitions can have some of the matches that it needs at once. */
+  readonly isSpread: boolean;
+  /** Q5. Undefined for a call. */
+  readonly group: number | undefined;
+  /** How long its transaction needs to get here after it was woken, in ms, as far as that is known. */
+  readonly runMs: number;
+  readonly alarm: Alarm;
+}
+
+interface Compiled {
+  readonly template: Template;
+  readonly query: Query;
+  readonly demand: Demand;
+}
+
+export class TransactionWaiter implements Waiter, WokenWaiter {
+  readonly space: SpaceId;
+  readonly owner: number;
+  readonly job: ClaimKey | undefined;
+  readonly priority: number;
+  readonly sinceMs: number;
+  readonly serial: number;
+  readonly need: Need | undefined;
+  readonly isSpread: boolean;
+  readonly group: number | undefined;
+  readonly runMs: number;
+  readonly alarm: Alarm;
+  readonly service: Service;
+  /** When it has entered this queue, in monotonic ms. */
+  readonly enteredMs: number;
+  share: FairShare | undefined = undefined;
+  lane: Lane | undefined = undefined;
+  link: Link<Waiter> | undefined = undefined;
+  reservation: Reservation | undefined = undefined;
+  search: SlicedSearch | undefined = undefined;
+  isWoken = false;
+  hasArrived = false;
+  isGone = false;
+  /** The first tuple that it was woken for. */
+  wokenFor: TupleId | undefined = undefined;
+  /** Q7: how long it was first at a strict thing before its turn came, in ms. Undefined if that has not happened. */
+  firstMs: number | undefined = undefined;
+  /** Q7: set while it only keeps its turn: until when, in monotonic ms. */
+  keepsUntilMs: number | undefined = undefined;
+  /** Q7: the earlier waiters of its transaction that do so. */
+  kept: readonly TransactionWaiter[] | undefined = undefined;
+  /** If it is spread: the sum of the ids that its transaction has last found here. */
+  seen = 0;
+  /** Stops to watch its reads. */
+  unwatch: (() => void) | undefined = undefined;
+  #compiled: Compiled | undefined = undefined;
+
+  constructor(options: WaiterOptions, service: Service, nowMs: number) {
+    this.space = options.space;
+    this.owner = options.owner;
+    this.job = options.job;
+    this.priority = options.priority;
+    this.sinceMs = options.sinceMs;
+    this.serial = options.serial;
+    this.need = options.need;
+    this.isSpread = options.isSpread;
+    this.group = options.group;
+    this.runMs = options.runMs;
+    this.alarm = options.alarm;
+    this.service = service;
+    this.enteredMs = Math.floor(nowMs);
+  }
+
+  get takes(): boolean {
+    return this.need?.takes === true;
+  }
+
+  get isCounted(): boolean {
+    return this.need?.amount !== undefined;
+  }
+
+  /** The template of its need. */
+  get template(): Template {
+    return this.#compile().template;
+  }
+
+  get query(): Query {
+    return this.#compile().query;
+  }
+
+  get demand(): Demand {
+    return this.takes ? wholeTuples : this.#compile().demand;
+  }
+
+  accepts(bytes: Uint8Array): boolean {
+    const { field = 0, earlier } = this.need?.amount ?? {};
+    return matches(this.template, plus(bytes, field, amountOf(earlier)));
+  }
+
+  /** Frees its compiled template. A million jobs can wait, and most are never compared with a tuple. */
+  shrink(): void {
+    this.#compiled = undefined;
+  }
+
+  #compile(): Compiled {
+    if (this.#compiled !== undefined) return this.#compiled;
+    const need = present(this.need, 'only a waiter with a need has a template');
+    matching.bytes += compileBytes + need.template.length;
+    const template = templateOf(need);
+    const query = {
+      space: this.space,
+      template: need.takes ? template : withoutBounds(template),
+      min: this.isSpread ? 1 : need.count,
+      max: need.count,
+    };
+    const compiled = { template, query, demand: demandOf(template) };
+    if (template.memoryBytes <= keptTemplateBytesMax) this.#compiled = compiled;
+    return compiled;
+  }
+}
+
+/** Whether two needs ask for the same, also if the definition has changed between them. */
+export function isSameNeed(one: Need | undefined, other: Need | undefined): boolean {
+  if (one === undefined || other === undefined) return false;
+  return one.template === other.template && one.takes === other.takes;
+}

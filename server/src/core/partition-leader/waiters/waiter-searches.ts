@@ -1,0 +1,131 @@
+/** Searches the tuples for the first waiter of a lane, which is new or may have missed a match. */
+import { Fifo } from '@tuplet/proto';
+import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import { type Row, untakenStates } from '../../partition/store/rows.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { rowBytes } from '../search/comparison-budget.ts';
+import type { SlicedSearch } from '../search/searches.ts';
+import { Finder, type Found } from '../tuples/finder.ts';
+import { TakeSearch } from '../tuples/take-search.ts';
+import { amountOf } from './needs.ts';
+import type { TransactionWaiter } from './transaction-waiter.ts';
+
+/** How many searches for the waiters of one space can need several turns at a time. A new leader can need a million. */
+const slicedMax = 4;
+
+/**
+ * A waiter looks at this many matching records. If all of them are promised to others, it is offered each one that
+ * stays.
+ */
+const matchesMax = 16;
+
+interface Sliced {
+  count: number;
+  readonly next: Fifo<TransactionWaiter>;
+}
+
+/** Tells a set of tuples from the other sets that a waiter may see. */
+export function fingerprintOf(tuples: readonly TupleId[]): number {
+  return tuples.reduce((sum, id) => (sum + (Math.imul(id % 2 ** 31, id % 8_191) >>> 0)) % 2 ** 48, tuples.length);
+}
+
+export class WaiterSearches {
+  readonly #context: LeaderContext;
+  readonly #give: (waiter: TransactionWaiter, tuples: readonly TupleId[]) => void;
+  readonly #sliced = new Map<SpaceId, Sliced>();
+
+  /** `give` is called if a take has enough. */
+  constructor(
+    context: LeaderContext,
+    give: (waiter: TransactionWaiter, tuples: readonly TupleId[]) => void,
+  ) {
+    this.#context = context;
+    this.#give = give;
+  }
+
+  findTuples(waiter: TransactionWaiter): void {
+    const { queues, waitQueue } = this.#context;
+    const { query } = waiter;
+    const finder = new Finder(this.#context, {
+      isAhead: () => true,
+      isBehind: (other) => other !== waiter,
+      needed: query.max,
+    });
+    const found = finder.free(query);
+    if (found !== undefined) {
+      this.#decide(waiter, found);
+      return;
+    }
+    const openings = queues.openingsFor(query.space, query.template);
+    const search = new TakeSearch(this.#context, query, {
+      filter: (row) => !finder.isReserved(row, query),
+      choose: (known) => finder.knowing(known).free(query),
+    });
+    this.#continue(waiter, search, () => {
+      const { lane } = waiter;
+      this.#decide(waiter, search.choice);
+      // The search has not noticed the jobs whose turn has come meanwhile.
+      const hasOpened = queues.openingsFor(query.space, query.template) !== openings;
+      if (lane !== undefined && (hasOpened || waiter.lane === undefined)) waitQueue.recheck(lane);
+    });
+  }
+
+  #decide(waiter: TransactionWaiter, { tuples, isEnough }: Found): void {
+    // No leader can count the matches of a spread need. So the waiter runs again whenever it has new ones here.
+    const isNews = !waiter.isSpread || fingerprintOf(tuples) !== waiter.seen;
+    if (isEnough && isNews) this.#give(waiter, tuples);
+    else if (waiter.lane !== undefined) waiter.lane.lacking = waiter.query.min - tuples.length;
+  }
+
+  /** Offers a record that the waiter could have to the queue. */
+  findRecord(waiter: TransactionWaiter): void {
+    const { state, waitQueue, limits } = this.#context;
+    const { space, need, service, demand } = waiter;
+    const asker = { demand, isBehind: (other: object) => other !== waiter };
+    const fits = (row: Row): boolean =>
+      service.judge(waiter, row) === 'fits' && !waitQueue.keepsFrom(row, asker);
+    const template = amountOf(need?.amount?.earlier) === 0 ? waiter.template : waiter.query.template;
+    const query = { space, template, states: untakenStates, max: matchesMax };
+    const search = this.#context.searchFor(query);
+    const offer = (): void => {
+      const row = search.rows().find(fits);
+      if (row !== undefined) waitQueue.offer(state.tuples.idOf(row));
+    };
+    if (search.begin(limits.searchSliceRows * rowBytes)) offer();
+    else this.#continue(waiter, search, offer);
+  }
+
+  cancel(waiter: TransactionWaiter): void {
+    if (waiter.search === undefined) return;
+    this.#context.searches.drop(waiter.search);
+    this.#end(waiter);
+  }
+
+  #continue(waiter: TransactionWaiter, search: SlicedSearch, done: () => void): void {
+    const sliced = this.#sliced.get(waiter.space) ?? { count: 0, next: new Fifo() };
+    this.#sliced.set(waiter.space, sliced);
+    if (sliced.count === slicedMax) {
+      sliced.next.push(waiter);
+      return;
+    }
+    sliced.count += 1;
+    waiter.search = search;
+    this.#context.searches.add(undefined, search, () => {
+      this.#end(waiter);
+      done();
+    });
+  }
+
+  #end(waiter: TransactionWaiter): void {
+    const sliced = this.#sliced.get(waiter.space);
+    waiter.search = undefined;
+    if (sliced === undefined) return;
+    sliced.count -= 1;
+    // The next ones may end at once, so the last search lets all of them try.
+    for (let left = sliced.count > 0 ? 1 : sliced.next.size; left > 0; left -= 1) {
+      const { lane } = sliced.next.shift() ?? {};
+      if (lane !== undefined) this.#context.waitQueue.recheck(lane);
+    }
+    if (sliced.count === 0) this.#sliced.delete(waiter.space);
+  }
+}

@@ -1,0 +1,262 @@
+/** Knows the transactions that wait here, from their wait through their next run (protocol Q). */
+import type { Template } from '@tuplet/proto';
+import { assert } from '../../../base/assert.ts';
+import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import type { Effect, FairKey, Need, Place, ReadId } from '../../../schema/gen/log.ts';
+import type { Row } from '../../partition/store/rows.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { isBefore, type Ranked } from '../search/ranked-list.ts';
+import { nameOfFixedValues } from '../search/waiting-index.ts';
+import { FairShares } from '../wait-queue/fair-shares.ts';
+import { type Demand, demandOf, type Waiter } from '../wait-queue/lane.ts';
+import { aheadOf, type Contender, type Reservation } from '../wait-queue/reservations.ts';
+import { amountOf, matches, plus } from './needs.ts';
+import type { PendingAmounts } from './pending-amounts.ts';
+import { Reruns } from './reruns.ts';
+import {
+  isSameNeed,
+  ownerOf,
+  TransactionWaiter,
+  type WaiterOptions,
+} from './transaction-waiter.ts';
+import { amountReserved, Turns } from './turns.ts';
+
+/** A wait that begins. */
+export interface Entering extends WaiterOptions {
+  readonly kept: readonly Need[] | undefined;
+  readonly fairKey: FairKey | undefined;
+  /** Its reads in this partition. Undefined if they are lost, so that it must run again. */
+  readonly reads: readonly ReadId[] | undefined;
+}
+
+/** A transaction that reads or commits here. */
+export interface Visitor extends Contender {
+  readonly waiter?: TransactionWaiter | undefined;
+}
+
+/** The rank of a place. The serial of a call is only known where it waits. */
+export function rankOfPlace({ priority, sinceMs, owner }: Omit<Place, 'need'>): Ranked {
+  return { priority: amountOf(priority), sinceMs, serial: Math.floor(owner / 256) % 2 ** 36 };
+}
+
+export class WaitingTransactions {
+  readonly #context: LeaderContext;
+  readonly #turns: Turns;
+  readonly #shares = new FairShares();
+  readonly #reruns: Reruns;
+  readonly #byOwner = new Map<number, TransactionWaiter>();
+  readonly #keeping = new Set<TransactionWaiter>();
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+    this.#turns = new Turns(context);
+    this.#reruns = new Reruns((waiter) => this.#turns.wake(waiter));
+  }
+
+  get count(): number {
+    return this.#byOwner.size;
+  }
+
+  get amounts(): PendingAmounts {
+    return this.#turns.amounts;
+  }
+
+  get needsTicks(): boolean {
+    return this.#turns.needsTicks || this.#reruns.size + this.#keeping.size > 0;
+  }
+
+  get(space: SpaceId, owner: number): TransactionWaiter | undefined {
+    const waiter = this.#byOwner.get(owner);
+    // A client can make up a place.
+    return waiter?.space === space ? waiter : undefined;
+  }
+
+  // Waits
+
+  /** Begins a wait. It replaces the last one of the same transaction, without a gap in which others could pass. */
+  enter(entering: Entering): TransactionWaiter {
+    const { nowMs } = this.#context;
+    const last = this.#byOwner.get(entering.owner);
+    const isInVain = isSameNeed(last?.need, entering.need);
+    const serial = (entering.group === undefined && last?.serial) || entering.serial;
+    const waiter = new TransactionWaiter({ ...entering, serial }, this.#turns, nowMs);
+    if (entering.fairKey !== undefined) {
+      const thing = waiter.need ? nameOfFixedValues(waiter.query.template) : '';
+      waiter.share = this.#shares.join(`${waiter.space} ${thing}`, entering.fairKey);
+    }
+    if (last !== undefined) {
+      if (isInVain) waiter.seen = last.seen;
+      else if (last.hasArrived) this.#turns.served(last, () => false);
+      if (isInVain && last.wokenFor !== undefined) last.share?.refund();
+      waiter.kept = this.#keepTurns(last, entering.kept ?? []);
+      this.#remove(last, isInVain);
+      for (const each of waiter.kept) this.#turns.enqueue(each);
+    }
+    this.#byOwner.set(waiter.owner, waiter);
+    this.#turns.enqueue(waiter);
+    this.#watch(waiter, entering.reads);
+    return waiter;
+  }
+
+  /**
+   * Q7: the waiters with which a transaction keeps its earlier turns. Each lasts twice as long as it took to get them
+   * all. So the thing that is slowest to get is kept long enough, and none is kept idle forever.
+   */
+  #keepTurns(last: TransactionWaiter, needs: readonly Need[]): TransactionWaiter[] {
+    const { nowMs } = this.#context;
+    return [last, ...(last.kept ?? [])].flatMap((had) => {
+      const { firstMs = 0, isGone } = had;
+      if (firstMs === 0 || isGone || !needs.some((need) => isSameNeed(need, had.need))) return [];
+      const keeper = new TransactionWaiter(had, this.#turns, nowMs);
+      keeper.firstMs = firstMs;
+      keeper.keepsUntilMs = nowMs + 2 * firstMs * needs.length;
+      this.#keeping.add(keeper);
+      return keeper;
+    });
+  }
+
+  #watch(waiter: TransactionWaiter, reads: readonly ReadId[] | undefined): void {
+    const { openReads } = this.#context;
+    const changed = (cause: TupleId | 0): void =>
+      this.#reruns.add(waiter, cause, this.#context.nowMs);
+    if (reads === undefined) this.#turns.wake(waiter);
+    else if (reads.length > 0) waiter.unwatch = openReads.watch(waiter.space, reads, changed);
+  }
+
+  /** Treats a waiter as woken, because another partition has done that or its time is over. */
+  wake(waiter: TransactionWaiter): void {
+    this.#turns.wake(waiter);
+  }
+
+  leave(waiter: TransactionWaiter | undefined): void {
+    if (waiter === undefined || waiter.isGone) return;
+    this.#byOwner.delete(waiter.owner);
+    this.#remove(waiter, false);
+  }
+
+  #remove(waiter: TransactionWaiter, isInVain: boolean): void {
+    for (const each of [waiter, ...(waiter.kept ?? [])]) {
+      each.isGone = true;
+      this.#keeping.delete(each);
+      this.#turns.remove(each);
+    }
+    if (waiter.share !== undefined) this.#shares.leave(waiter.share);
+    waiter.unwatch?.();
+    waiter.alarm.stop(waiter);
+    this.#reruns.returned(waiter, isInVain);
+  }
+
+  /** Call it when the wait queue has been served. */
+  flush(): void {
+    this.#reruns.flush(this.#context.nowMs);
+    if (!this.#context.waitQueue.hasDue) this.#turns.windows.closeEmpty();
+  }
+
+  tick(): void {
+    const { nowMs } = this.#context;
+    this.#turns.tick();
+    this.#reruns.tick(nowMs);
+    for (const keeper of this.#keeping) {
+      if ((keeper.keepsUntilMs ?? nowMs) > nowMs) continue;
+      keeper.isGone = true;
+      this.#keeping.delete(keeper);
+      this.#turns.remove(keeper);
+    }
+  }
+
+  // Runs
+
+  /** Call it for each read and each commit of a transaction. */
+  visit(space: SpaceId, age: number, place: Place | undefined, isQueued: boolean): Visitor {
+    if (place === undefined) return { age, isQueued };
+    const owner = ownerOf(place);
+    const waiter = this.get(space, owner);
+    if (waiter !== undefined) this.#turns.arrive(waiter);
+    const reserved = waiter?.reservation?.age;
+    const rank = waiter ?? rankOfPlace(place);
+    return { age: reserved ?? age, owner, rank, waiter, isQueued, isServed: reserved !== undefined };
+  }
+
+  /** Q4: whether a woken reader should wait for those before it, because it would conflict with them. */
+  readsInTurn({ waiter }: Visitor): boolean {
+    const [tuple] = waiter?.reservation?.scope.tuples ?? [];
+    return tuple !== undefined && this.#turns.windows.isExclusive(tuple);
+  }
+
+  /** Call it when a transaction has committed these effects here. */
+  committed(space: SpaceId, place: Place | undefined, effects: readonly Effect[]): void {
+    const waiter = place && this.get(space, ownerOf(place));
+    if (waiter === undefined) return;
+    this.#turns.served(waiter, (tuple) => effects.some((each) => each.tuple === tuple));
+    this.leave(waiter);
+  }
+
+  /** For `Asker`. */
+  isBehind({ owner, rank, waiter }: Visitor, other: Waiter): boolean {
+    if (other instanceof TransactionWaiter && other.owner === owner) return false;
+    // The queue has chosen another waiter than this one, perhaps because of its fair share.
+    return rank === undefined || isRival(waiter, other) || isBefore(other, rank);
+  }
+
+  /** Q3: whether a woken waiter ahead has this tuple, and may need the visitor's worker to come for it. */
+  isOnItsWay(visitor: Visitor, tuple: TupleId): boolean {
+    const isAhead = aheadOf(visitor);
+    const isMissing = (each: Reservation): boolean => !each.waiter?.hasArrived && isAhead(each);
+    return this.#context.reservations.ofWaiter(tuple, isMissing) !== undefined;
+  }
+
+  /** Q3: whether a read or an increment that would wait must leave a record to the waiters. */
+  isPromised(visitor: Visitor, row: Row, template: Template, earlier?: Earlier): boolean {
+    const tuple = this.#context.state.tuples.idOf(row);
+    if (this.#hasReserved(visitor, tuple)) return false;
+    return (
+      this.isOnItsWay(visitor, tuple) ||
+      !this.hasRoom(visitor, row, template, earlier) ||
+      this.isKeptFrom(visitor, row, demandOf(template))
+    );
+  }
+
+  isKeptFrom(visitor: Visitor, row: Row, demand: Demand): boolean {
+    const isBehind = (other: Waiter): boolean => this.isBehind(visitor, other);
+    return this.#context.waitQueue.keepsFrom(row, { demand, isBehind });
+  }
+
+  /** Whether a record will still match when the waiters ahead have made their increments. */
+  hasRoom(visitor: Visitor, row: Row, template: Template, earlier?: Earlier): boolean {
+    const { state, reservations } = this.#context;
+    const tuple = state.tuples.idOf(row);
+    const reserved = reservations.countedOn(tuple);
+    if (reserved.size === 0 || this.#hasReserved(visitor, tuple)) return true;
+    const stored = plus(state.tuples.bytesOf(row), earlier?.field ?? 0, earlier?.delta ?? 0);
+    let bytes = this.amounts.after(tuple, stored);
+    if (visitor.rank === undefined || matches(template, bytes)) return matches(template, bytes);
+    const isAhead = aheadOf(visitor);
+    for (const each of reserved) {
+      const amount = isAhead(each) ? undefined : amountReserved(each);
+      if (amount !== undefined) bytes = plus(bytes, amount.field, -amount.delta);
+    }
+    return matches(template, bytes);
+  }
+
+  #hasReserved({ waiter }: Visitor, tuple: TupleId): boolean {
+    return waiter?.reservation?.scope.tuples[0] === tuple;
+  }
+
+  /** Checks what remains without any waiter. For tests. */
+  verify(): void {
+    if (this.count > 0) return;
+    const { amounts, windows, needsTicks } = this.#turns;
+    assert(amounts.size + windows.size === 0, 'a reservation must not outlast its waiter');
+    assert(this.#keeping.size === 0 && !needsTicks, 'a turn must not outlast its waiter');
+  }
+}
+
+/** What earlier increments of a transaction add to a record. */
+interface Earlier {
+  readonly field: number;
+  readonly delta: number;
+}
+
+function isRival(waiter: TransactionWaiter | undefined, other: Waiter): boolean {
+  return waiter?.lane !== undefined && other.share !== undefined && other.share.rivals === waiter.share?.rivals;
+}

@@ -1,0 +1,27 @@
+/** Reads the numbers in stored tuples. */
+import { FieldOffsets, type FieldPath, locate, located, numberAt, StoredTag } from '@tuplet/proto';
+import type { Row } from './rows.ts';
+import type { TupleStore } from './tuple-store.ts';
+
+const offsets = new FieldOffsets();
+
+/** The number at a path of a tuple. Undefined if there is another value, or none. */
+export function numberIn(
+  tuples: TupleStore,
+  row: Row,
+  path: FieldPath,
+): number | bigint | undefined {
+  return numberInScanned(tuples.scanWith(row, [path], offsets), offsets, path);
+}
+
+export function numberInScanned(
+  bytes: Uint8Array,
+  scanned: FieldOffsets,
+  path: FieldPath,
+): number | bigint | undefined {
+  if (!locate(path, bytes, scanned)) return undefined;
+  const kind = bytes[located.start];
+  return kind === StoredTag.INT || kind === StoredTag.FLOAT
+    ? numberAt(bytes, located.start)
+    : undefined;
+}
