@@ -14,8 +14,9 @@ import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { answerTooLarge, lockedTooLong, rejectionOfMemory } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { countAnswerRow, lookupBytes, rowBytes } from '../search/comparison-budget.ts';
+import { countAnswerRow, lookupBytes, rowBytes, work } from '../search/comparison-budget.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
+import { accepts, SkippedTuples } from './skipped-tuples.ts';
 import { WaitingCall } from './waiter.ts';
 
 /** Reads of the same tuple share a copy if it has at least this many bytes. */
@@ -26,11 +27,18 @@ class WaitingRead extends WaitingCall {
   readonly states: readonly TupleState[];
   /** A copy of the tuple that has woken this read. Undefined if it still waits. */
   woken: StoredTuple | undefined = undefined;
+  /** A match that came while older ones could exist. The read gets it if its search finds none. */
+  fallback: StoredTuple | undefined = undefined;
   hasAwaitedIntents = false;
 
   constructor(from: RouterId, read: Read, context: LeaderContext) {
     super(from, read, context);
     this.states = read.states;
+  }
+
+  /** Whether a new match ends its wait even if it is gone at once. Several must exist at one instant. */
+  get wantsAnyMatch(): boolean {
+    return !this.isWaitEnded && enoughFor(this.query) === 1;
   }
 }
 
@@ -53,6 +61,7 @@ export class Reads implements RowObserver {
    * search for it.
    */
   readonly #awake = new Set<WaitingRead>();
+  readonly #skipped: SkippedTuples<WaitingRead>;
   /** The states that reads have waited for since none waited. Most wait for ready tuples, and not for each claim. */
   readonly #states = new Set<TupleState>();
   readonly #offsets = new FieldOffsets();
@@ -64,7 +73,14 @@ export class Reads implements RowObserver {
 
   constructor(context: LeaderContext) {
     this.#context = context;
-    this.#waiting = new WaitingIndex((read) => this.#awake.add(read));
+    this.#waiting = new WaitingIndex((read) => {
+      this.#awake.add(read);
+      if (read.wantsAnyMatch) this.#skipped.add(read);
+    });
+    this.#skipped = new SkippedTuples(context, (read, match) => {
+      read.fallback ??= match;
+      if (match !== undefined || read.isWaitEnded) this.#awake.add(read);
+    });
   }
 
   get count(): number {
@@ -73,7 +89,7 @@ export class Reads implements RowObserver {
 
   /** Whether reads remain for the next turn. */
   get hasAwake(): boolean {
-    return this.#awake.size > 0;
+    return this.#awake.size > 0 || this.#skipped.hasSlices;
   }
 
   read(from: RouterId, message: Read): void {
@@ -214,9 +230,15 @@ export class Reads implements RowObserver {
 
   /** Wakes all matching reads. */
   changed(row: Row): void {
+    if (!this.#states.has(this.#context.state.tuples.rows.state(row))) return;
+    this.#compare(row);
+    // The index reports a skipped read only once for each entry, so any later tuple may have skipped it too.
+    if (matching.bytes >= work.comparedEnd) this.#skipped.keep(row);
+  }
+
+  #compare(row: Row): void {
     const { state } = this.#context;
     const { rows } = state.tuples;
-    if (!this.#states.has(rows.state(row))) return;
     // Read a spilled tuple only if a read may want it: one entry can change very many tuples.
     if (rows.stubBytes(row) > 0) {
       if (!this.#waiting.wantsTuple(rows.space(row))) return;
@@ -225,10 +247,15 @@ export class Reads implements RowObserver {
     const bytes = state.tuples.bytesOf(row);
     let stored: StoredTuple | undefined;
     for (const waiting of this.#waiting.all(rows.space(row), bytes, this.#offsets.scan(bytes))) {
-      if (!waiting.states.includes(rows.state(row))) continue;
-      if (waiting.query.failed === true && rows.failures(row) === 0) continue;
-      // The answer of this read comes from its search.
-      if (waiting.search !== undefined) continue;
+      if (!accepts(waiting, rows.state(row), rows.failures(row))) continue;
+      // The answer of this read comes from a search, which may find an older match.
+      if (waiting.search !== undefined || this.#awake.has(waiting) || this.#skipped.has(waiting)) {
+        if (!waiting.wantsAnyMatch || (waiting.woken ?? waiting.fallback) !== undefined) continue;
+        stored ??= described(state, row);
+        waiting.fallback = stored;
+        this.#awake.add(waiting);
+        continue;
+      }
       waiting.lacking -= 1;
       if (waiting.lacking > 0 || waiting.woken !== undefined) continue;
       stored ??= described(state, row);
@@ -243,10 +270,11 @@ export class Reads implements RowObserver {
     const endBytes = this.#answeredBytes + this.#context.limits.batchWorkMax;
     const comparedEnd = matching.bytes + this.#context.limits.comparedBytesMax;
     for (const waiting of this.#awake) {
-      if (left === 0 || this.#answeredBytes >= endBytes || matching.bytes >= comparedEnd) return;
+      if (left === 0 || this.#answeredBytes >= endBytes || matching.bytes >= comparedEnd) break;
       left -= 1;
       this.#wake(waiting);
     }
+    this.#skipped.resume(comparedEnd);
   }
 
   /** Answers from the current state, or with the tuple that has woken the read. */
@@ -280,11 +308,15 @@ export class Reads implements RowObserver {
     waiting.woken = undefined;
     // The tuple may already be gone, because one entry can write it and hand it over (E2). It was
     // visible in between, so the read gets it.
-    const isGone = found.tuples.length === 0 && woken !== undefined && enoughFor(query) === 1;
-    const { tuples, isTooLarge } = isGone ? { tuples: [woken], isTooLarge: false } : found;
+    const seen = woken ?? waiting.fallback;
+    const isGone = found.tuples.length === 0 && seen !== undefined && enoughFor(query) === 1;
+    const { tuples, isTooLarge } = isGone ? { tuples: [seen], isTooLarge: false } : found;
     const isEnough = isTooLarge || tuples.length >= enoughFor(query);
+    // A match that came in time beats the end of the wait.
+    if (!isEnough && this.#skipped.compare(waiting)) return;
     if (
       woken === undefined &&
+      !isGone &&
       (isEnough || waiting.isWaitEnded) &&
       this.#awaitsIntents(waiting, isEnough)
     )
@@ -342,6 +374,7 @@ export class Reads implements RowObserver {
   #remove(waiting: WaitingRead): void {
     if (waiting.search !== undefined) this.#context.searches.drop(waiting.search);
     this.#waiting.remove(waiting);
+    this.#skipped.remove(waiting);
     this.#context.charges.release(waiting);
     if (this.#waiting.count === 0) this.#context.state.tuples.observers.delete(this);
     const calls = this.#calls.get(waiting.router);
@@ -404,11 +437,11 @@ export function lookUp(
   { space, keys }: Get,
 ): KeyedRow[] | StoredRejection {
   const found: KeyedRow[] = [];
-  let work = 0;
+  let total = 0;
   for (const each of keys) {
     matching.bytes += lookupBytes + each.length;
-    work += keyWork(state, space, each);
-    if (work > limits.entryWorkMax) return rejected('too-much-work', work, limits.entryWorkMax);
+    total += keyWork(state, space, each);
+    if (total > limits.entryWorkMax) return rejected('too-much-work', total, limits.entryWorkMax);
     const key = encodeKey(state, space, each);
     if ('cause' in key) return key;
     found.push({ tagAndKey: each, key, row: key.keys.rowWith(key.bytes) });

@@ -215,7 +215,7 @@ class Schedule {
         const ids = visibleMatches(this.group, matching).slice(0, max);
         // A waiting read may return the tuple that woke it, even if that is gone by now.
         const isGone = ids.length === 0 && message.tuples.length === 1 && min === 1;
-        if (isGone && !asked.waitEnded && max > 1) this.gone += 1;
+        if (isGone && !asked.waitEnded) this.gone += 1;
         else this.#expect(message.call, message.tuples.map(({ id }) => id).join(), ids.join());
       } else if (message.kind === 'nothing' && 'kind' in asked) {
         const found = visibleMatches(this.group, asked.query.template).length;
@@ -400,23 +400,6 @@ test('a sum pauses between large records in which it must find its field', (t) =
   const asked = { space: testSpace, template: template('row', any), states: ['ready'] } as const;
   group.receive(3, { kind: 'count', call: 1, ...asked, summed: parseFieldPath('1.z') });
   t.true(turnsUntil(group, 'counted') > 1);
-});
-
-test('a read that has finished its search waits for new tuples, not for those that came and went', (t) => {
-  const group = newGroup(1, { searchSliceRows: 10 });
-  const session = withSession(group);
-  put(group, ...Array.from({ length: 50 }, (_, value) => newTuple('other', value)));
-  group.receive(3, read(1, template('job', any)));
-  group.receive(2, write(group, undefined, newTuple('job', 1)));
-  group.receive(1, take(group, operation(session, 1), template('job', 1)));
-  group.commit();
-  group.commit();
-  t.is(group.state.tuples.counts().handed, 1);
-  t.is(turnsUntil(group, 'found'), Number.POSITIVE_INFINITY);
-  t.is(group.leader?.stats().waiters, 1);
-  group.receive(2, write(group, undefined, newTuple('job', 2)));
-  group.settle();
-  t.is(group.take('found').length, 1);
 });
 
 test('a tag gets an index only when its space has enough other tuples', (t) => {
