@@ -12,6 +12,7 @@ import { footprint } from './footprint.ts';
 import { overview } from './overview.ts';
 import { calibrated, jsonRows, machine } from './report.ts';
 import { sale } from './sale/comparison.ts';
+import { type SaleLoad, saleLoads } from './sale/loads.ts';
 import { scale } from './scale.ts';
 import { type ScaleLoad, scaleLoads } from './scale-loads.ts';
 
@@ -25,6 +26,10 @@ interface Options {
   readonly nodes?: number;
   readonly faults: FailoverKind[];
   readonly jobs?: number;
+  readonly sales: SaleLoad[];
+  readonly delayMs: number;
+  readonly items: number;
+  readonly together: boolean;
   readonly memoryMb: number;
   readonly content: ContentKind;
   readonly loads: ScaleLoad[];
@@ -48,10 +53,16 @@ const workloads = {
     run: overview,
   },
   sale: {
-    about:
-      '32 handlers take an order, lower a stock and write a shipment, compared with PostgreSQL',
-    run: (folder, { rounds, peers, jobs }) =>
-      sale(folder, { rounds, withPostgres: peers, orders: jobs }),
+    about: "the README's worker on a busy item and on a sold-out one, compared with PostgreSQL",
+    run: (folder, { peers, sales, nodes, jobs = 10_000, times, ...options }) =>
+      sale(folder, {
+        ...options,
+        withPostgres: peers,
+        loads: sales,
+        nodeCounts: nodes === undefined ? [1, 3] : [nodes],
+        waitingOrders: jobs,
+        deliveries: times,
+      }),
   },
   footprint: {
     about: 'memory, written bytes and the restart for --records, compared with Redis',
@@ -88,6 +99,7 @@ ${listed}
 Examples:
   $ npm run bench -- --json all.json --chart all.svg   # the overview; 12 minutes
   $ npm run bench -- sale --rounds 3                   # fails if the books are wrong
+  $ npm run bench -- sale --sales sold-out --jobs 300 --nodes 1
   $ npm run bench -- backlog --content random          # needs 10 GB of disk
   $ npm run bench -- failover --times 50
   $ npm run bench -- scale --loads jobs`;
@@ -100,11 +112,27 @@ const program = new Command('bench')
       .default('overview'),
   )
   .option('-r, --rounds <count>', 'number of rounds; each runs all systems in turn', positive, 5)
-  .option('-s, --seconds <count>', 'in overview: seconds per cell and round', positive, 2)
+  .option('-s, --seconds <count>', 'in overview and sale: seconds per cell and round', positive, 2)
   .option('--folder <path>', 'folder for data; its disk affects the results', tmpdir())
   .option('--no-peers', 'in sale and backlog: measure only Tuplet')
-  .option('--nodes <count>', 'number of nodes in backlog (default: 1) and failover (3)', positive)
-  .option('--jobs <count>', 'number of jobs in backlog (default: 430000) and sale (5000)', positive)
+  .option(
+    '--nodes <count>',
+    'number of nodes in backlog (default: 1), failover (3) and sale (1 and 3)',
+    positive,
+  )
+  .option(
+    '--jobs <count>',
+    'number of jobs in backlog (default: 430000), and of orders that wait in sale (10000)',
+    positive,
+  )
+  .addOption(
+    new Option('--sales <names...>', 'in sale: loads')
+      .choices(Object.keys(saleLoads))
+      .default(Object.keys(saleLoads)),
+  )
+  .option('--delay-ms <ms>', 'in sale: delay of all links, each way', positive, 10)
+  .option('--items <count>', 'in sale: number of busy items', positive, 1)
+  .option('--no-together', 'in sale: let the tags be in different partitions')
   .option('--records <count>', 'in footprint: number of records', positive, 1_000_000)
   .option('--memory-mb <count>', 'in backlog: memory of each node', positive, 400)
   .addOption(
@@ -112,7 +140,12 @@ const program = new Command('bench')
       .choices(contentKinds)
       .default('text'),
   )
-  .option('--times <count>', 'in failover: number of faults of each kind', positive, 5)
+  .option(
+    '--times <count>',
+    'number of faults of each kind in failover, and of deliveries in sale',
+    positive,
+    5,
+  )
   .addOption(
     new Option('--faults <kinds...>', 'in failover: kinds of faults')
       .choices(Object.keys(failoverKinds))

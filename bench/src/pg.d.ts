@@ -5,6 +5,7 @@ declare module 'pg' {
     connect(): Promise<void>;
     /** Runs statements. Returns a list of results if there are several. */
     query<Row>(statements: string): Promise<Result<Row> | readonly Result<Row>[]>;
+    once(event: 'notification', listener: () => void): void;
     end(): Promise<void>;
   }
 

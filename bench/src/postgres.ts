@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { chmodSync, chownSync, existsSync, mkdtempSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Client, Result } from 'pg';
+import type { Network } from './cluster/network.ts';
 import { eventually, freePorts, Processes } from './cluster/processes.ts';
 
 /** Where Debian installs PostgreSQL, in a folder for each version. */
@@ -25,14 +26,14 @@ export interface Postgres {
  */
 export async function startPostgres(
   folder: string,
-  nodes: number,
-  setUp: string,
+  { nodes, network, setUp }: { nodes: number; network: Network; setUp: string },
 ): Promise<Postgres | undefined> {
   const version = existsSync(versions) ? readdirSync(versions).sort().at(-1) : undefined;
   if (version === undefined) return undefined;
   const programs = join(versions, version, 'bin');
-  const ports = await freePorts(nodes);
-  const [port = 0] = ports;
+  const [spare = 0, ...ports] = await freePorts(1 + nodes);
+  // Clients and standbys reach the primary at this port.
+  const port = await network.route(ports[0] ?? 0, spare);
   const started: Processes[] = [];
   const close = async (): Promise<void> => {
     for (const each of started.reverse()) await each.close();

@@ -13,6 +13,8 @@ const preload = join(here, 'probe/preload.js');
 export interface ServerProcessOptions {
   /** The data folder. Default: a new one. */
   readonly data?: string;
+  /** Where it listens, and where clients reach it. Default: a free port. */
+  readonly addresses?: { readonly listen: string; readonly advertise: string };
   /** More arguments for `tuplet serve`. */
   readonly arguments?: readonly string[];
   /** Whether the server runs with the probe, so that `ask` works. */
@@ -40,7 +42,9 @@ export class MeasuredServer {
   /** Starts a server, and resolves when it serves. A new data folder is created in `parent`. */
   static async start(parent: string, options: ServerProcessOptions = {}): Promise<MeasuredServer> {
     const folder = options.data ?? mkdtempSync(join(parent, 'tuplet-'));
-    const args = ['serve', '--listen', '127.0.0.1:0', '--data', folder, '--log-level', 'warn'];
+    const { listen = '127.0.0.1:0', advertise } = options.addresses ?? {};
+    const args = ['serve', '--listen', listen, '--data', folder, '--log-level', 'warn'];
+    if (advertise !== undefined) args.push('--advertise', advertise);
     const node = options.probe === true ? ['--import', preload] : [];
     const child = spawn(
       process.execPath,
@@ -56,7 +60,7 @@ export class MeasuredServer {
         if (found !== undefined) resolve(found);
       });
     });
-    return new MeasuredServer(child, folder, address);
+    return new MeasuredServer(child, folder, advertise ?? address);
   }
 
   get pid(): number {

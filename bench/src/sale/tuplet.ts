@@ -1,37 +1,57 @@
-import { connect, type Space, t } from '@tuplet/client';
+import {
+  type Claim,
+  connect,
+  type Handler,
+  type Space,
+  type Subscription,
+  t,
+} from '@tuplet/client';
+import type { Network } from '../cluster/network.ts';
 import { startTupletNodes } from '../cluster/tuplet.ts';
-import { MeasuredServer } from '../server-process.ts';
-import { type Books, firstStocks, handlers, type Sale, type Shop } from './shop.ts';
+import { loadProgram, type Order, type Program } from './readme.ts';
+import { type Books, handlers, type OpenSale, type Sale, type Shop, until } from './shop.ts';
 
 /** Number of tuples in one `writeMany`. */
 const tuplesPerWrite = 1_000;
 
-/** Tuplet with its default options. With `together`, the three tags share a partition. All handlers share a client. */
+const orders = ['order', t.int, t.string] as const;
+const shipments = ['ship', t.int] as const;
+
+const ways = {
+  README: ({ handler }: Program): Handler<Order> => handler,
+  'read and put':
+    ({ Stock }: Program): Handler<Order> =>
+    async ([, id, item], claim) => {
+      await claim.complete(async (tx) => {
+        const stock = await tx.read(Stock.where({ item, left: t.atLeast(1) }));
+        tx.put(Stock({ item, left: stock.left - 1 }));
+        tx.write(['ship', id]);
+      });
+    },
+};
+
+/** Tuplet with its default options. With `together`, all tags share a partition. All handlers share a client. */
 export async function startTupletShop(
   folder: string,
-  nodes: number,
-): Promise<Shop<'default' | 'together'>> {
-  const servers =
-    nodes === 1 ? [await MeasuredServer.start(folder)] : await startTupletNodes(folder, { nodes });
+  { nodes, network, together }: { nodes: number; network: Network; together: boolean },
+): Promise<Shop<keyof typeof ways>> {
+  const servers = await startTupletNodes(folder, { nodes, network });
   const client = await connect(`tuplet://${servers.map(({ address }) => address).join(',')}`);
   let sales = 0;
   return {
     name: 'tuplet',
     durable: nodes === 1 ? 'on disk' : 'on the disks of a majority',
-    ways: ['default', 'together'],
-    sell: async (way, sale) => {
+    ways: ['README', 'read and put'],
+    open: async (way, sale) => {
       sales += 1;
       const name = `sale-${sales}`;
-      // Always in the same partitions, so that all rounds measure the same commits.
-      const settings =
-        way === 'together' ? { together: [['order', 'stock', 'shipment']] } : { like: 'default' };
-      await client.admin.createSpace(name, settings);
+      // With `like`, the tags are in the same partitions in all rounds.
+      await client.admin.createSpace(name, together ? { together } : { like: 'default' });
       const space = client.space(name);
-      await fill(space, sale);
-      const seconds = await ship(space, sale);
-      const books = await readBooks(space);
-      await client.admin.dropSpace(name);
-      return { seconds, books };
+      const program = await loadProgram(space);
+      await fill(space, program, sale);
+      const drop = () => client.admin.dropSpace(name);
+      return start(space, { ...program, handler: ways[way](program) }, drop);
     },
     close: async () => {
       await client.close();
@@ -40,47 +60,78 @@ export async function startTupletShop(
   };
 }
 
-async function fill(space: Space, sale: Sale): Promise<void> {
-  await space.define('stock', { key: 1, unique: true });
+async function fill(space: Space, { Stock }: Program, sale: Sale): Promise<void> {
   const tuples = [
-    ...firstStocks(sale).map((pieces, item) => ['stock', item, pieces]),
-    ...Array.from({ length: sale.orders }, (_, id) => ['order', id, id % sale.items]),
+    ...Array.from({ length: sale.items }, (_, at) => Stock({ item: `${at}`, left: sale.pieces })),
+    ...Array.from({ length: sale.orders }, (_, id) => ['order', id, `${id % sale.items}`]),
   ];
   while (tuples.length > 0) await space.writeMany(tuples.splice(0, tuplesPerWrite));
 }
 
-/** Resolves with the seconds until the last order has its shipment. */
-async function ship(space: Space, { orders }: Sale): Promise<number> {
-  const beganMs = performance.now();
-  let [shipped, endedMs] = [0, beganMs];
-  let failure: unknown;
+function start(space: Space, program: Program, drop: () => Promise<unknown>): OpenSale {
+  const { Stock, template, handler, options } = program;
+  let runs = 0;
+  const failed = new AbortController();
+  const { signal } = failed;
+  const count = (): void => {
+    runs += 1;
+  };
   const worker = space.worker(
-    ['order', t.int, t.int],
-    async ([, id, item], claim) => {
-      await claim.complete((tx) => {
-        tx.increment(['stock', item, t.atLeast(1)], 2, -1);
-        tx.write(['shipment', id, item]);
-      });
-      shipped += 1;
-      endedMs = performance.now();
-      if (shipped === orders) void worker.close();
-    },
-    {
-      concurrency: handlers,
-      onFailure: (error) => {
-        failure ??= error;
-        void worker.close();
-      },
-    },
+    template as typeof orders,
+    (order, claim) => handler(order, counting(claim, count)),
+    { ...options, concurrency: handlers, onFailure: (error) => failed.abort(error) },
   );
-  await worker.done;
-  if (failure !== undefined) throw failure;
-  return (endedMs - beganMs) / 1_000;
+  worker.done.catch((error) => failed.abort(error));
+  let events: Subscription<unknown> | undefined;
+  return {
+    get runs() {
+      return runs;
+    },
+    shipped: () => space.count(shipments, { signal }),
+    idle: async () => {
+      // Only now, because the events of a busy sale would cost time.
+      events ??= space.notify(shipments, { signal });
+      await events.ready;
+      let runsBefore = -1;
+      await until(async () => {
+        const active = await space.count(orders, { states: ['ready', 'claimed'], signal });
+        const isIdle = active === 0 && runs === runsBefore;
+        runsBefore = runs;
+        return isIdle;
+      });
+    },
+    deliver: async () => {
+      await Promise.all([space.increment(Stock.where({ item: '0' }), 'left', 1), events?.next()]);
+    },
+    close: async () => {
+      await events?.return();
+      await worker.close();
+      signal.throwIfAborted();
+      const books = await readBooks(space, program);
+      await drop();
+      return books;
+    },
+  };
 }
 
-async function readBooks(space: Space): Promise<Books> {
-  const [stocks, shipped]: [number[], number[]] = [[], []];
-  for await (const [, , pieces] of space.readEach(['stock', t.int, t.int])) stocks.push(pieces);
-  for await (const [, order] of space.readEach(['shipment', t.int, t.int])) shipped.push(order);
-  return { openOrders: await space.count(['order', t.rest]), stocks, shipped };
+/** Makes a claim report each run of the function that its handler gives to `complete`. */
+function counting(claim: Claim<Order>, count: () => void): Claim<Order> {
+  const complete = claim.complete.bind(claim) as (...all: unknown[]) => unknown;
+  return Object.assign(claim, {
+    complete: (run: (...all: unknown[]) => unknown, ...rest: unknown[]) => {
+      const counted = (...all: unknown[]): unknown => {
+        count();
+        return run(...all);
+      };
+      return complete(counted, ...rest);
+    },
+  });
+}
+
+async function readBooks(space: Space, { Stock }: Program): Promise<Books> {
+  const [open, stocks, shipped]: [number[], number[], number[]] = [[], [], []];
+  for await (const [, id] of space.readEach(orders)) open.push(id);
+  for await (const { item, left } of space.readEach(Stock.where({}))) stocks[Number(item)] = left;
+  for await (const [, id] of space.readEach(shipments)) shipped.push(id);
+  return { open, stocks: Array.from(stocks), shipped };
 }
