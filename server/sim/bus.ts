@@ -68,6 +68,7 @@ export function busFor(
     attach: (router): Cancel => {
       const detach = host.dispatcher.attach({
         id: router.id,
+        finishesSteps: router.finishesSteps,
         leadership: (partition, epoch) => back(() => router.leadership(partition, epoch)),
         deliver: (messages) => {
           for (const message of messages) watch.fromLeader(router.id, message);

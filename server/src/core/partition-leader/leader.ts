@@ -45,7 +45,7 @@ import { Housekeeping } from './housekeeping.ts';
 import { ClaimWatches } from './jobs/claim-watches.ts';
 import { HistoryLimits } from './jobs/history-limits.ts';
 import { Sweeps } from './jobs/sweeps.ts';
-import { WaitingJobs } from './jobs/waiting-jobs.ts';
+import { WakeUps } from './jobs/wake-ups.ts';
 import { Mutations } from './mutations.ts';
 import { beginWork, rowBytes } from './search/comparison-budget.ts';
 import type { Queue } from './search/queues/queue.ts';
@@ -62,6 +62,11 @@ import { Validations } from './transactions/validations.ts';
 import { OutboxMessages } from './tuples/outbox-delivery.ts';
 import { Reads } from './tuples/reads.ts';
 import { Takes } from './tuples/takes.ts';
+import { Parts } from './transactions/parts.ts';
+import { queuesOfSpace } from './context/awaiting.ts';
+import { CallWaiters } from './waiters/call-waiters.ts';
+import { JobWaiters } from './waiters/job-waiters.ts';
+import { WaitingTransactions } from './waiters/waiting-transactions.ts';
 
 /** Current numbers of a leader, for operators. */
 export interface LeaderStats {
@@ -73,7 +78,7 @@ export interface LeaderStats {
   readonly sessions: number;
   /** Number of requests that wait until this partition knows their session. */
   readonly parked: number;
-  /** Number of calls that wait for a locked tuple. */
+  /** Number of calls that are parked, for example on a locked tuple. */
   readonly blocked: number;
   /** How long it has seen its oldest intent, in ms. 0 if there is none. */
   readonly oldestIntentMs: number;
@@ -102,7 +107,11 @@ export class Leader implements RowObserver {
   readonly #defines: DefineCalls;
   readonly #historyLimits: HistoryLimits;
   readonly #sweeps: Sweeps;
-  readonly #waitingJobs: WaitingJobs;
+  readonly #parts: Parts;
+  readonly #waiters: WaitingTransactions;
+  readonly #jobWaiters: JobWaiters;
+  readonly #callWaiters: CallWaiters;
+  readonly #wakeUps: WakeUps;
   readonly #shares: Shares;
   readonly #limiter: Limiter;
 
@@ -111,23 +120,27 @@ export class Leader implements RowObserver {
     this.#context = context;
     this.#takes = new Takes(context);
     this.#outboxMessages = new OutboxMessages(context, this.#takes);
-    this.#mutations = new Mutations(context, this.#takes, this.#outboxMessages);
+    this.#waiters = new WaitingTransactions(context);
+    this.#jobWaiters = new JobWaiters(context, this.#waiters);
+    this.#callWaiters = new CallWaiters(context, this.#waiters);
+    this.#parts = new Parts(context, this.#takes, this.#waiters);
+    this.#mutations = new Mutations(context, this.#takes, this.#parts, this.#outboxMessages);
     this.#reads = new Reads(context);
     this.#admission = new Admission(context, ({ from, message }) =>
       this.#dispatch(from, this.#admission.opening(message)),
     );
     this.#home = new SessionHome(context);
     this.#housekeeping = new Housekeeping(context);
-    this.#transactionReads = new TransactionReads(context);
-    this.#validations = new Validations(context);
+    this.#transactionReads = new TransactionReads(context, this.#waiters);
+    this.#validations = new Validations(context, this.#waiters, this.#callWaiters);
     this.#repeatedReceipts = new RepeatedReceipts(context);
-    context.blocked.wound = (intent) => this.#mutations.coordinator.participant.wound(intent);
+    context.wound = (intent) => this.#mutations.coordinator.participant.wound(intent);
     this.#claims = new ClaimWatches(context);
     this.#readers = new ReaderCalls(context, this.#takes, this.#outboxMessages);
     this.#defines = new DefineCalls(context);
     this.#historyLimits = new HistoryLimits(context);
     this.#sweeps = new Sweeps(context, this.#outboxMessages);
-    this.#waitingJobs = new WaitingJobs(context);
+    this.#wakeUps = new WakeUps(context);
     this.#shares = new Shares(context);
     this.#limiter = new Limiter(context);
   }
@@ -139,8 +152,9 @@ export class Leader implements RowObserver {
   serve(leasesLeftMs?: ReadonlyMap<SessionId, number>): void {
     this.#context.state.tuples.observers.add(this);
     this.#home.load(leasesLeftMs);
-    this.#waitingJobs.load();
-    this.#context.state.intents.onEnded = (intent) => this.#context.blocked.ended(intent);
+    this.#jobWaiters.load();
+    this.#context.state.intents.onEnded = (intent, hasCommitted) =>
+      this.#parts.intentEnded(intent, hasCommitted);
   }
 
   /**
@@ -156,8 +170,7 @@ export class Leader implements RowObserver {
   stepDown(): void {
     this.#context.charges.releaseAll();
     this.#context.state.tuples.observers.clear();
-    this.#context.state.waits.onAdded = undefined;
-    this.#context.state.waits.onDeleted = undefined;
+    this.#context.state.waits.onChanged = undefined;
     this.#context.state.intents.onEnded = undefined;
   }
 
@@ -247,6 +260,12 @@ export class Leader implements RowObserver {
       case 'outcome-query':
         this.#mutations.coordinator.asked(message);
         return;
+      case 'wake':
+        this.#wakeUps.receive(message);
+        return;
+      case 'woken':
+        this.#jobWaiters.confirmed(message);
+        return;
       case 'grant':
         this.#shares.receive(message);
         return;
@@ -281,7 +300,7 @@ export class Leader implements RowObserver {
     this.#reads.dropRouter(from);
     this.#admission.dropRouter(from);
     this.#claims.dropRouter(from);
-    this.#validations.dropRouter(from);
+    this.#callWaiters.dropRouter(from);
     this.#transactionReads.dropRouter(from);
     this.#sweeps.dropRouter(from);
   }
@@ -295,14 +314,15 @@ export class Leader implements RowObserver {
     { command, settle }: { readonly command: Command; readonly settle?: Settle | undefined },
     outcome: Outcome,
   ): void {
-    if (settle !== undefined) this.#context.applied();
-    // Serve calls that already wait before calls that this entry lets continue.
-    this.#settle();
+    if (settle !== undefined) this.#context.applied(settle);
+    // A commit must end its reservation first. Otherwise waiters come before the calls that this entry lets continue.
+    if (command.kind !== 'commit' || !this.#context.reservations.hasScopes) this.#settle();
     settle?.(outcome, index);
     this.#claims.applied(command, outcome);
     if (command.kind === 'set-clock') this.#context.queues.reset();
     if (command.kind === 'drop-space' || (command.kind === 'define' && !command.isPreparation))
       this.#context.openReads.invalidateSpace(command.space);
+    if (command.kind === 'define') this.#context.waitQueue.unblockAll();
     if (command.kind === 'split') this.#context.openReads.invalidateAll();
     if (command.kind === 'end') this.#sessionEnded(command.session);
   }
@@ -314,22 +334,24 @@ export class Leader implements RowObserver {
   flush(): void {
     this.#settle();
     const { state, indexes, searches, queues, limits } = this.#context;
+    this.#wakeUps.flush();
     if (state.returns.count > 0) this.#housekeeping.giveBack();
     this.#readers.flush();
     this.#reads.forgetCopies();
     this.#outboxMessages.flush();
     this.#sweeps.flush();
     this.#shares.flush();
-    if (!this.hasSlices) return;
-    this.#claims.settle();
-    this.#reads.settle();
-    // The reads may have used up the limit, and an index that cannot compare a job is broken.
-    beginWork(limits);
-    queues.resume(2 * limits.searchSliceRows * rowBytes);
-    this.#takes.resume();
-    this.#waitingJobs.resume(limits.searchSliceRows * rowBytes);
-    indexes.build();
-    searches.resume(limits.searchSliceRows * rowBytes);
+    if (this.hasSlices) {
+      this.#claims.settle();
+      this.#reads.settle();
+      // The reads may have used up the limit, and an index that cannot compare a job is broken.
+      beginWork(limits);
+      queues.resume(2 * limits.searchSliceRows * rowBytes);
+      indexes.build();
+      searches.resume(limits.searchSliceRows * rowBytes);
+    }
+    this.#waiters.flush();
+    this.#jobWaiters.flush();
   }
 
   /**
@@ -358,7 +380,7 @@ export class Leader implements RowObserver {
     const others =
       this.#sweeps.count + this.#mutations.coordinator.count + outbox.receivers().length;
     const needsTicks =
-      this.#context.needsTicks || this.#limiter.needsTicks || this.#transactionReads.needsTicks;
+      [this.#context, this.#limiter, this.#transactionReads, this.#waiters, this.#jobWaiters, this.#wakeUps].some((part) => part.needsTicks);
     return known + home + calls + others === 0 && !needsTicks;
   }
 
@@ -368,14 +390,15 @@ export class Leader implements RowObserver {
   tick(): void {
     beginWork(this.#context.limits);
     this.#historyLimits.refresh();
-    this.#takes.tick();
+    this.#takes.stages.tick();
     this.#housekeeping.tick();
     this.#home.tick();
     this.#admission.tick();
     this.#claims.tick();
     this.#outboxMessages.tick();
     this.#mutations.coordinator.tick();
-    this.#waitingJobs.tick();
+    this.#waiters.tick();
+    this.#jobWaiters.tick();
     this.#readers.tick();
     this.#limiter.tick();
     this.#transactionReads.tick();
@@ -385,12 +408,12 @@ export class Leader implements RowObserver {
 
   /** Whether `flush` has more work for the next turn. */
   get hasSlices(): boolean {
-    const { indexes, searches, queues, awake, busy, ports } = this.#context;
-    if (indexes.builds.size > 0 || searches.count > 0) return true;
+    const { indexes, searches, queues, parked, waitQueue, freed, ports } = this.#context;
+    if (indexes.builds.size > 0 || searches.count > 0 || freed.length > 0) return true;
     if (queues.hasSlices || queues.opened.size + queues.rebuilt.size > 0) return true;
-    if (this.#sweeps.hasSlices || this.#waitingJobs.hasSlices) return true;
-    if (awake.size + busy.woken.size > 0 && ports.hasRoom()) return true;
-    return this.#reads.hasAwake || this.#takes.hasAwake || this.#claims.hasChanged;
+    if (this.#sweeps.hasSlices || this.#jobWaiters.hasSlices || waitQueue.hasDue) return true;
+    if (parked.hasResumed && ports.hasRoom()) return true;
+    return this.#reads.hasAwake || this.#claims.hasChanged;
   }
 
   /** After an exception: the call whose search was running, if any. */
@@ -419,7 +442,7 @@ export class Leader implements RowObserver {
       offers: this.#takes.offers,
       sessions: this.#home.count,
       parked: this.#admission.parkedCount,
-      blocked: this.#context.locks.blockedCount,
+      blocked: this.#context.parked.count,
       oldestIntentMs: this.#mutations.coordinator.participant.oldestIntentMs,
       ...this.#context.indexes.stats(),
     };
@@ -432,6 +455,7 @@ export class Leader implements RowObserver {
   verify(): void {
     this.#context.verify(this.#admission.parkedCount);
     this.#takes.verify();
+    this.#waiters.verify();
     this.#claims.verify();
     this.#admission.verify();
     this.#home.verify();
@@ -442,18 +466,18 @@ export class Leader implements RowObserver {
   changed(row: Row): void {
     const { tuples } = this.#context.state;
     this.#context.load.count(row);
-    if (!tuples.rows.isReady(row)) this.removed(row);
+    const tuple = tuples.idOf(row);
+    this.#context.locks.changed(tuple);
     // Only calls that already wait must learn about the tuple. Later calls find it in the state.
-    else if (this.#takes.isWaiting) this.#context.freed.push(tuples.idOf(row));
+    if (this.#context.waitQueue.mayWant(row)) this.#context.freed.push(tuple);
   }
 
   renewed(row: Row): void {
     this.#context.locks.release(this.#context.state.tuples.idOf(row));
   }
 
-  /** Wakes the calls that are blocked on this tuple, which is no longer ready. */
   removed(row: Row): void {
-    this.#context.locks.gone(this.#context.state.tuples.idOf(row));
+    this.#context.locks.changed(this.#context.state.tuples.idOf(row));
   }
 
   /**
@@ -528,10 +552,14 @@ export class Leader implements RowObserver {
         return;
       case 'end-reads':
         this.#context.openReads.closeAll(message.space, message.reads);
+        if (message.place !== undefined) this.#waiters.movedOn(message.space, message.place);
+        return;
+      case 'step-failed':
+        this.#wakeUps.failed(message);
         return;
       case 'cancel-read':
         this.#reads.cancel(from, message.call);
-        this.#validations.cancel(from, message.call);
+        this.#callWaiters.cancel(from, message.call, message.runsAgain);
         this.#transactionReads.cancel(from, message.call);
         return;
       case 'definitions':
@@ -610,12 +638,12 @@ export class Leader implements RowObserver {
 
   /** Whether delaying these receipts could block a waiting change, or the next jobs in a queue. */
   #holdsOthersUp(receipts: Acknowledge['receipts']): boolean {
-    const { busy, state, queues } = this.#context;
+    const { parked, state, queues } = this.#context;
     return receipts.some(({ tuple }) => {
       const row = state.tuples.rowOf(tuple);
       if (row === noRow) return false;
       const queue = queues.queueOf(row);
-      return busy.has(tuple) || (queue && holdsBack(queue.definition));
+      return parked.has(tuple) || (queue && holdsBack(queue.definition));
     });
   }
 
@@ -639,30 +667,30 @@ export class Leader implements RowObserver {
     this.#admission.ended(session);
   }
 
-  /** Lets takes and waiting jobs look again in the queues that have changed. */
+  /** Lets waiters look again in the queues that have changed. */
   #reopen(): void {
-    const { queues } = this.#context;
+    const { queues, waitQueue, parked } = this.#context;
     for (const space of queues.rebuilt) {
       queues.rebuilt.delete(space);
-      this.#takes.rebuilt(space);
-      this.#transactionReads.rebuilt(space);
-      this.#waitingJobs.reopen(space);
+      waitQueue.rebuilt(space);
+      parked.unpark(queuesOfSpace(space));
     }
     for (const queue of queues.opened) {
       queues.opened.delete(queue);
       queue.openings += 1;
-      this.#takes.open(queue);
-      if (queue.hasNext) this.#waitingJobs.reopen(queue.defined.space);
+      waitQueue.open(queue);
+      if (parked.count > 0) parked.unpark(queuesOfSpace(queue.defined.space));
     }
   }
 
   /**
-   * W1: gives unlocked tuples to waiters, then lets blocked calls try again, until nothing changes.
-   * Has its own limit for comparisons, so that it does not use up that of the next call. Calls beyond that limit
-   * continue in a later turn.
+   * Q1: serves the wait queue, and lets parked calls try again, until nothing changes. Has its own limit for
+   * comparisons, so that it does not use up that of the next call. Work beyond that limit continues in a later turn.
    */
   #settle(): void {
-    const { freed, awake, busy, queues, ports, limits } = this.#context;
+    const { freed, parked, waitQueue, queues, ports, limits } = this.#context;
+    const { early, late } = parked;
+    const sliceBytes = limits.searchSliceRows * rowBytes;
     let bytesLeft = limits.comparedBytesMax;
     const canContinue = (): boolean => bytesLeft >= 0 && ports.hasRoom();
     const resumeFirst = (calls: Fifo<() => void>): void => {
@@ -672,19 +700,19 @@ export class Leader implements RowObserver {
     };
     beginWork(limits);
     queues.refresh();
-    while (
-      freed.length + queues.opened.size + queues.rebuilt.size > 0 ||
-      (awake.size + busy.woken.size > 0 && canContinue())
-    ) {
-      while (busy.woken.size > 0 && canContinue()) resumeFirst(busy.woken);
+    this.#jobWaiters.resume(8 * sliceBytes);
+    do {
+      while (early.size > 0 && canContinue()) resumeFirst(early);
       this.#reopen();
-      const tuples = freed.splice(0);
-      if (tuples.length > 1) tuples.sort((a, b) => a - b);
-      for (const tuple of tuples) this.#takes.free(tuple);
-      // A call that wakes up during the loop must wait for the tuples that became free during the
-      // loop.
-      for (let left = awake.size; left > 0 && canContinue(); left -= 1) resumeFirst(awake);
-    }
-    beginWork(this.#context.limits);
+      waitQueue.serve();
+      // A lane that searches before all waiters are back could pass them.
+      if (waitQueue.hasDue && !this.#jobWaiters.isLoading) waitQueue.resume(sliceBytes);
+      // A call that wakes up during the loop must wait for the tuples that became free during the loop.
+      for (let left = late.size; left > 0 && canContinue(); left -= 1) resumeFirst(late);
+    } while (
+      freed.length + queues.opened.size + queues.rebuilt.size > 0 ||
+      (parked.hasResumed && canContinue())
+    );
+    beginWork(limits);
   }
 }

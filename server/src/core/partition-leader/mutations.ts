@@ -6,7 +6,7 @@ import { rejectionOfChange } from './context/admission.ts';
 import type { LeaderContext } from './context/leader-context.ts';
 import { retryPauseMs } from './jobs/retry-backoff.ts';
 import { Coordinator } from './transactions/coordinator.ts';
-import { Parts } from './transactions/parts.ts';
+import type { Parts } from './transactions/parts.ts';
 import type { SentChange } from './tuples/changes.ts';
 import { Changes } from './tuples/changes.ts';
 import type { OutboxMessages } from './tuples/outbox-delivery.ts';
@@ -23,13 +23,13 @@ export class Mutations {
   readonly #changes: Changes;
   readonly #writes: Writes;
 
-  constructor(context: LeaderContext, takes: Takes, outboxMessages: OutboxMessages) {
+  constructor(context: LeaderContext, takes: Takes, parts: Parts, outboxMessages: OutboxMessages) {
     this.#context = context;
     this.#changes = new Changes(context, outboxMessages, (sent) => this.begin(sent));
     this.#writes = new Writes(context, takes, this.#changes);
     this.coordinator = new Coordinator(
       context,
-      new Parts(context, takes),
+      parts,
       this.#changes,
       takes.stages,
     );

@@ -2,6 +2,8 @@
  * Decides whether a client has the rights for a call, including those that depend on the contents
  * of the request.
  */
+import { allNeeds } from '../../core/partition/jobs/wait-table.ts';
+import type { Place } from '../../schema/gen/log.ts';
 import { type Right, rights } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import { requestUserBytes } from '../../base/limits.ts';
@@ -121,9 +123,11 @@ export class Caller {
   }
 
   /** A check can be guessed, and its conflict names a record. So it needs one of the rights that can make it. */
-  #needsOf({ changes, reads: checked }: RequestedTransaction, space: SpaceRef): Bits {
+  #needsOf({ changes, reads: checked, place }: RequestedTransaction, space: SpaceRef): Bits {
     const forChecks = checked.length > 0 && (this.#bitsIn(space) & takes) === 0 ? reads : 0;
-    return changes.reduce((bits, { kind }) => bits | needsOfChange[kind], forChecks);
+    // A place can be made up, and reserves tuples.
+    const forPlace = place === undefined ? 0 : needsOfPlace(place);
+    return changes.reduce((bits, { kind }) => bits | needsOfChange[kind], forChecks | forPlace);
   }
 
   #rejection(needed: Bits, space: SpaceRef): Failure | undefined {
@@ -178,3 +182,10 @@ const unknownSpace: Failure = {
   message:
     'this node knows no space with this id in which the user has a right: send the name of the space',
 };
+
+function needsOfPlace(place: Place): Bits {
+  return allNeeds(place).reduce((bits, need) => {
+    if (need.amount !== undefined) return bits | needsOfChange.increment;
+    return bits | (need.takes ? takes : reads);
+  }, 0);
+}

@@ -1,4 +1,8 @@
-/** Encodes and decodes the checks of transactions. Clients only pass them on. */
+/** Encodes and decodes the checks and places of transactions. Clients only pass them on. */
+import { numberOf, type Value } from '@tuplet/proto';
+import { keptNeedsMax } from '../../base/limits.ts';
+import { allNeeds } from '../../core/partition/jobs/wait-table.ts';
+import { type Need, type Place, readPlace, writePlace } from '../../schema/gen/log.ts';
 import { manyMax } from '@tuplet/proto';
 import { decodeMessage, encodeMessage } from '../../base/wire-fields.ts';
 import { type ReadId, readCheck, writeCheck } from '../../schema/gen/log.ts';
@@ -6,6 +10,14 @@ import { checkSize, reject } from './rejected.ts';
 
 /** All checks of a transaction can name this many reads. A check has one for each partition that it depends on. */
 export const readsMax: number = 16 * manyMax;
+
+/**
+ * Maximum size of a template in a transaction's read, in bytes. The leader must compare the template with every change
+ * in the space.
+ */
+export const transactionTemplateBytesMax: number = 64 * 1_024;
+/** The templates of all its needs, and some numbers. */
+const placeBytesMax = (1 + keptNeedsMax) * (transactionTemplateBytesMax + 128);
 
 export function encodeCheck(reads: readonly ReadId[] | undefined): Uint8Array | undefined {
   return reads && encodeMessage(writeCheck, { reads });
@@ -27,4 +39,31 @@ export function decodeChecks(checks: readonly Uint8Array[], field: string): read
   });
   checkSize(field, reads.length, [0, readsMax], 'reads of partitions');
   return reads;
+}
+
+export function encodePlace(place: Place | undefined): Uint8Array | undefined {
+  return place && encodeMessage(writePlace, place);
+}
+
+/** Undefined if it is empty. Throws RejectedError. */
+export function decodePlace(bytes: Uint8Array, field: string): Place | undefined {
+  if (bytes.length === 0) return undefined;
+  checkSize(field, bytes.length, [0, placeBytesMax], 'bytes');
+  try {
+    const place = decodeMessage(readPlace, bytes);
+    if (allNeeds(place).every(isValid) && isNumber(place.priority ?? 0)) return place;
+  } catch {
+    // Rejected below.
+  }
+  return reject('REQUEST_INVALID', field, 'is not a place; pass the `place` of an answer unchanged');
+}
+
+function isValid({ template, count, takes, amount }: Need): boolean {
+  if (template.length > transactionTemplateBytesMax || (!takes && count > 1)) return false;
+  return amount === undefined || (!takes && isNumber(amount.delta) && isNumber(amount.earlier));
+}
+
+/** NaN has no order. */
+function isNumber(value: Value): boolean {
+  return !Number.isNaN(Number(numberOf(value)));
 }

@@ -10,15 +10,9 @@ import type {
   RequestedTransaction,
   SpaceRef,
 } from '../../node/router/request.ts';
-import { decodeChecks, readsMax } from './check-codec.ts';
+import { decodeChecks, decodePlace, readsMax, transactionTemplateBytesMax } from './check-codec.ts';
 import { claimKeyOf, required, stepOf, traceOf, tupleOf } from './decode-fields.ts';
 import { checkSize, durationMs, reject } from './rejected.ts';
-
-/**
- * Maximum size of a template in a transaction's read, in bytes. The leader must compare the template with every change
- * in the space.
- */
-const transactionTemplateBytesMax = 64 * 1_024;
 
 /** Maximum size of the templates of all increments in a transaction, in bytes. One turn compiles them all. */
 const incrementTemplatesBytesMax = 1_024 * 1_024;
@@ -32,8 +26,9 @@ export function commitOf(
   const { awaitConflict, wait } = message;
   if (message.transaction === null) reject('REQUEST_INVALID', 'transaction', 'missing');
   const transaction = transactionOf(message.transaction);
-  if (awaitConflict && (transaction.changes.length > 0 || transaction.reads.length === 0))
-    reject('REQUEST_INVALID', 'await_conflict', 'needs a transaction with checks and no changes');
+  const hasWait = transaction.reads.length > 0 || transaction.place !== undefined;
+  if (awaitConflict && (transaction.changes.length > 0 || !hasWait))
+    reject('REQUEST_INVALID', 'await_conflict', 'needs a transaction with checks or a place, and no changes');
   const waitMs = wait === null ? (awaitConflict ? Infinity : 0) : durationMs(wait, 'wait', 0);
   if (waitMs > 0 && !awaitConflict) reject('REQUEST_INVALID', 'wait', 'needs `await_conflict`');
   return {
@@ -50,6 +45,7 @@ export function transactionOf({
   conflicts,
   changes,
   checks,
+  place,
   trace,
 }: contract.Transaction): RequestedTransaction {
   checkSize('transaction.changes', changes.length, [0, resultsMax + 1], 'changes');
@@ -73,6 +69,7 @@ export function transactionOf({
     conflicts,
     changes: decoded,
     reads: decodeChecks(checks, 'transaction.checks'),
+    place: decodePlace(place, 'transaction.place'),
   };
 }
 
@@ -109,12 +106,15 @@ function changeOf(
         key: required(change.value.key, `${at}.key`),
       };
     case 'increment': {
-      const { template, fieldIndex, delta } = change.value;
+      const { template, fieldIndex, delta, willWait } = change.value;
+      if (willWait)
+        checkSize(`${at}.template`, template?.length ?? 0, [0, transactionTemplateBytesMax], 'bytes');
       return {
         kind: 'increment',
         template: required(template, `${at}.template`),
         field: fieldIndex,
         delta: required(delta, `${at}.delta`),
+        willWait: willWait || undefined,
       };
     }
     case 'take': {

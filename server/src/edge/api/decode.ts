@@ -46,7 +46,8 @@ import { shortened } from '../../node/router/request.ts';
 import { textLengthMax } from '../../node/schedules/schedule.ts';
 import type { JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { describeRejection } from '../../schema/rejections.ts';
-import { decodeChecks } from './check-codec.ts';
+import { waitOfTransaction } from '../../node/router/request.ts';
+import { decodeChecks, decodePlace } from './check-codec.ts';
 import {
   checkedWaitCount,
   claimKeyOf,
@@ -298,7 +299,7 @@ function stopReasonOf({ reason }: { readonly reason: string }): string {
 }
 
 function readOf(message: contract.ReadRequest, space: SpaceRef): Request {
-  const { limit, page, forTake, tupleId } = message;
+  const { limit, page, forTake, tupleId, willWait } = message;
   const { template, waitMs, max, min } = searchOf(message, Math.min(limit, manyMax));
   const states = statesOf(message.states);
   const failed = hasFailedOnly(message, template);
@@ -307,11 +308,16 @@ function readOf(message: contract.ReadRequest, space: SpaceRef): Request {
   // One more match than a response can hold shows that there are too many.
   const allMax = limit > manyMax ? readMax : max;
   if (message.transaction !== null) {
-    if (page !== null || min > 1 || tupleId !== 0)
-      reject('REQUEST_INVALID', 'transaction', 'cannot have `page_token`, `min` or `tuple_id`');
+    if (page !== null || tupleId !== 0)
+      reject('REQUEST_INVALID', 'transaction', 'cannot have `page_token` or `tuple_id`');
+    if (min > 1 && !(forTake && willWait))
+      reject('REQUEST_INVALID', 'min', 'in a transaction, it needs `for_take` and `will_wait`');
+    if (willWait && !forTake && limit > 1)
+      reject('REQUEST_INVALID', 'will_wait', 'needs `for_take`, or a limit of 1');
     const transaction = searchingTransaction(message);
-    return { ...read, max: forTake ? max : allMax, waitMs: 0, transaction, takes: forTake };
+    return { ...read, max: forTake ? max : allMax, waitMs: 0, transaction, takes: forTake, willWait };
   }
+  if (willWait) reject('REQUEST_INVALID', 'will_wait', 'needs `transaction`');
   if (forTake) reject('REQUEST_INVALID', 'for_take', 'needs `transaction`; or call Take');
   if (page !== null) {
     if (waitMs > 0 || min > 1 || tupleId !== 0)
@@ -497,15 +503,14 @@ function outcomeOf(outcome: NonNullable<contract.Settlement['action']>): SettleI
 }
 
 function waitOf(wait: contract.Wait, path: string): RequestedWait {
-  const { name, template, timeout, until, checks } = wait;
-  if (checks.length > 0) {
+  const { name, template, timeout, until, checks, place } = wait;
+  if (checks.length + place.length > 0) {
     if (name !== '' || (template ?? timeout ?? until) !== null)
-      reject('REQUEST_INVALID', `${path}.checks`, 'must be the only field');
-    const reads = decodeChecks(checks, `${path}.checks`);
-    return { kind: 'wait', name, template: undefined, count: 0, timeoutMs: undefined, reads };
+      reject('REQUEST_INVALID', `${path}.checks`, 'cannot be combined with any field but `place`');
+    return waitOfTransaction(decodeChecks(checks, `${path}.checks`), decodePlace(place, `${path}.place`));
   }
   if ((template ?? timeout ?? until) === null)
-    reject('REQUEST_INVALID', path, 'needs `template`, `timeout`, `until` or `checks`');
+    reject('REQUEST_INVALID', path, 'needs `template`, `timeout`, `until`, `checks` or `place`');
   // A program that computes the time until a date gets a negative one if it is late.
   const isOver =
     (timeout !== null && Math.min(timeout.seconds, timeout.nanos) < 0) ||

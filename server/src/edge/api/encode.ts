@@ -8,7 +8,7 @@ import type { ReaderSummary, Success } from '../../node/router/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
 import type { StepWait } from '../../schema/gen/log.ts';
 import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
-import { encodeCheck } from './check-codec.ts';
+import { encodeCheck, encodePlace } from './check-codec.ts';
 import { type RouterCall, readerKindBits } from './decode.ts';
 import { definitionMessage } from './definition-codec.ts';
 
@@ -44,7 +44,8 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
     }
     case 'read': {
       const nextPageToken = answer.kind === 'found' ? answer.cursor : undefined;
-      return { kind, value: { found: foundIn(answer), nextPageToken, check: checkOf(answer) } };
+      const place = answer.kind === 'found' ? encodePlace(answer.place) : undefined;
+      return { kind, value: { found: foundIn(answer), nextPageToken, check: checkOf(answer), place } };
     }
     case 'take':
       return { kind, value: { found: foundIn(answer) } };
@@ -153,7 +154,7 @@ export function stored(tuple: StoredTuple): contract.StoredTupleInit {
     writtenAt: instant(tuple.writtenAtMs),
     state: stateNumbers[tuple.state],
     failures: tuple.failures,
-    job: tuple.job === undefined ? undefined : jobOf(tuple.job),
+    job: tuple.job === undefined ? undefined : jobOf(tuple.job, tuple),
     trace: tuple.trace === undefined ? undefined : traceOf(tuple.trace),
     originalId: tuple.originalId,
   };
@@ -183,9 +184,11 @@ const causeNumbers = {
   late: EndingCause.LATE,
 } as const;
 
-function jobOf(job: JobInfo): contract.JobInit {
+function jobOf(job: JobInfo, { id, writtenAtMs: sinceMs }: StoredTuple): contract.JobInit {
   const { session, claimedAtMs, dueMs, reasons, failedAtMs, crashes, steps, batchMax } = job;
   const { stopReason: reason, cause = 'stopped', wait } = job;
+  const { need, kept, priority } = wait ?? {};
+  const hasTurn = wait?.isWoken === true && wait.name === '';
   return {
     sessionId: session,
     claimedAt: instant(claimedAtMs),
@@ -202,7 +205,8 @@ function jobOf(job: JobInfo): contract.JobInit {
       })),
     begunSteps: steps.filter(({ isOpen }) => isOpen).map(({ name }) => name),
     ending: reason === undefined ? undefined : { cause: causeNumbers[cause], reason },
-    waitFor: wait && { name: wait.name, ...encodeStepWait(wait) },
+    waitFor: wait && !hasTurn ? { name: wait.name, ...(need && encodeStepWait(need)) } : undefined,
+    place: hasTurn ? encodePlace(need && { owner: id, isJob: true, priority, sinceMs, need, kept }) : undefined,
     batchMax,
     canEnd: job.canEnd,
     replaced: job.isReplaced,

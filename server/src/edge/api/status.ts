@@ -13,6 +13,7 @@ import {
 import type * as contract from '@tuplet/proto/contract';
 import type { Failure } from '../../node/router/failure.ts';
 import { rejectedArgument } from '../../node/router/routing.ts';
+import { encodePlace } from './check-codec.ts';
 import { RejectedError } from './rejected.ts';
 
 /**
@@ -61,12 +62,15 @@ function wireFailureOf({
   field,
   limit,
   partition,
+  place,
   retryMs,
 }: Failure): WireFailure {
   const metadata = new Map<string, string>();
   if (field !== undefined && field !== '') metadata.set('field', shortMessage(field));
   if (limit !== undefined) metadata.set('limit', String(limit));
   if (partition !== undefined) metadata.set('partition', String(partition));
+  const encoded = encodePlace(place);
+  if (encoded !== undefined) metadata.set('place', Buffer.from(encoded).toString('base64'));
   const isNamed = errorRow(reason).code === 'INVALID_ARGUMENT' && !clearReasons.has(reason);
   const text = isNamed && metadata.has('field') ? `${field}: ${message}` : message;
   const wire = { reason, message: shortMessage(text), metadata };

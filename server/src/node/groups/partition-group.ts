@@ -65,6 +65,7 @@ export interface PartitionHooks {
   /** Sends an answer to a router. It leaves at the end of the turn. */
   readonly send: (to: RouterId, message: FromLeader) => void;
   /** Sends a message to the leader of another partition, which handles it in a later turn. */
+  readonly sendLocal: (message: FromLeader) => void;
   readonly sendLeader: (to: PartitionId, message: BetweenLeaders) => void;
   readonly room: Pick<FullNode, 'fullFor' | 'mayGetRoom' | 'usedReserveBytes' | 'doneBytesMax'>;
   readonly memoryText?: LeaderPorts['memoryText'];
@@ -677,12 +678,15 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   /** After a leader has read a damaged tuple, its decisions are wrong. So none of them leaves it. */
   #ports(): LeaderPorts {
-    const { send, sendLeader, map, room } = this.#hooks;
+    const { send, sendLocal, sendLeader, map, room } = this.#hooks;
     const { tuples } = this.#state;
     const { slabs } = tuples;
     return {
       send: (to, message) => {
         if (!this.isDamaged) send(to, message);
+      },
+      sendLocal: (message) => {
+        if (!this.isDamaged) sendLocal(message);
       },
       sendLeader: (to, message) => {
         if (!this.isDamaged) sendLeader(to, message);
@@ -724,7 +728,7 @@ function tuplesNamedBy(command: Command): readonly TupleId[] {
     case 'hand':
     case 'expire':
     case 'change-jobs':
-    case 'match':
+    case 'bury':
       return command.tuples;
     case 'commit':
     case 'prepare':

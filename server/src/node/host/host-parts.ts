@@ -130,6 +130,7 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
   // The groups.
   const hooks: PartitionHooks = {
     send: (to, message) => routers.send(to, message),
+    sendLocal: (message) => routers.sendLocal(message),
     sendLeader: (to, message) => dispatcher.sendLeader(to, message),
     room,
     memoryText: options.memoryText,

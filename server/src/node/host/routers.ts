@@ -6,6 +6,8 @@ import type { FromLeader } from '../../schema/gen/coordination.ts';
 export interface RouterPort {
   /** Id of the router. Above 0 and never reused. */
   readonly id: RouterId;
+  /** True for a router of this node that can finish the steps of waiting jobs. */
+  readonly finishesSteps?: boolean | undefined;
   /**
    * Receives the answers of a turn. The answers of each partition are in order. The router may keep
    * the array.
@@ -44,6 +46,12 @@ export class Routers {
     if (router === undefined) return;
     if (router.outbox.length === 0) this.#due.push(router);
     router.outbox.push(message);
+  }
+
+  /** Queues a message for a router that `finishesSteps`. Drops it if there is none. */
+  sendLocal(message: FromLeader): void {
+    const local = [...this.#attached.values()].find(({ port }) => port.finishesSteps);
+    if (local !== undefined) this.send(local.port.id, message);
   }
 
   /** Whether answers can be delivered. */

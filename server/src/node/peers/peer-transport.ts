@@ -619,6 +619,7 @@ export class PeerTransport implements Peers {
     this.#announce({ routers: [...this.#routers.keys()] });
     const detach = host.dispatcher.attach({
       id,
+      finishesSteps: router.finishesSteps,
       deliver: (messages) => router.deliver(messages),
       leadership: (partition, epoch) => this.#leads(partition, epoch),
     });

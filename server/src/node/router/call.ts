@@ -26,6 +26,8 @@ export interface CallPorts {
   nowMs(): number;
   /** The age of a transaction that begins now. See `id` in tuplet.v1.Transaction. */
   ageOfNow(): number;
+  /** A number of 52 bits that no other call in the cluster gets. */
+  uniqueId(call: CallId): number;
 }
 
 /**

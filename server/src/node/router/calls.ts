@@ -8,6 +8,7 @@ import type { Call, CallPorts } from './call.ts';
 import { afterFieldChecks } from './check-fields.ts';
 import { cursorInvalid, decodePageCursor, queryFingerprint } from './cursors.ts';
 import { bindToSpace } from './digest.ts';
+import { toByteString } from '../../schema/fields.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
 import { type Arranger, arrangeCall } from './kinds/arrange-call.ts';
 import { changeCall } from './kinds/change-plans.ts';
@@ -27,7 +28,7 @@ import { define } from './procedures/define.ts';
 import { OwnTransaction } from './procedures/own-transaction.ts';
 import { createReader, listReaders, removeReader } from './procedures/readers.ts';
 import { deleteSchedule, setSchedule } from './procedures/schedules.ts';
-import { needsTransaction, settleSpreadWaits } from './procedures/spread-waits.ts';
+import { finishStep } from './procedures/finish-step.ts';
 import { takeAcross } from './procedures/take-across.ts';
 import type {
   AcknowledgeRequest,
@@ -40,7 +41,7 @@ import type {
 } from './request.ts';
 import { noSuchId, type RoutedSpace, type SpaceDirectory } from './routing.ts';
 import { commitCall } from './transactions/commit.ts';
-import { TransactionRead } from './transactions/transaction-read.ts';
+import { endUnwatchedReads, TransactionRead } from './transactions/transaction-read.ts';
 
 /** Everything that is needed to create a call. */
 export interface CallMaker {
@@ -96,9 +97,11 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       return new WatchClaimCall(ports, number, holders, claim);
     }
     case 'settle':
-      return request.items.some(({ outcome }) => needsTransaction(space, outcome))
-        ? run(making, settleSpreadWaits(ownTransaction(making), space, request))
-        : changeCall(maker, number, { request, space, operation });
+      for (const { outcome } of request.items)
+        if (outcome.kind === 'wait') endUnwatchedReads(ports, number, space.id, outcome);
+      return changeCall(maker, number, { request, space, operation });
+    case 'finish-step':
+      return run(making, finishStep(ownTransaction(making), request.due));
     case 'set-schedule':
       return run(making, untilFailure(setSchedule(space, request)));
     case 'delete-schedule':
@@ -236,6 +239,7 @@ function read(making: Making, request: ReadRequest): Call | Failure {
       takes,
       isOnlyPartition: (takes && partitions.length === 1) || undefined,
       enough: order === undefined ? max : undefined,
+      awaited: request.willWait ? { template: toByteString(request.template), min } : undefined,
     });
   if (transaction && isFailure(transaction)) return transaction;
   const waits = request.waitMs > 0;

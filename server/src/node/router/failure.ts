@@ -6,6 +6,7 @@
 import { type ErrorReason, limits, manyMax } from '@tuplet/proto';
 import type { PartitionId } from '../../base/ids.ts';
 import { nameBytesMax, limits as stateLimits } from '../../base/limits.ts';
+import type { Place } from '../../schema/gen/log.ts';
 import type { Rejection } from '../../schema/gen/results.ts';
 import { describeRejection, type RequestRejection, rejected } from '../../schema/rejections.ts';
 
@@ -25,6 +26,8 @@ export interface Failure {
   readonly limit?: number;
   /** How long to wait before a retry, in ms. Undefined if a retry does not help. */
   readonly retryMs?: number;
+  /** With MUST_WAIT: the transaction must wait with this. */
+  readonly place?: Place;
   /** The partition that failed. */
   readonly partition?: PartitionId;
   /** The partition that the request names, if this node's map lacks it. A newer map may have it. */

@@ -22,6 +22,7 @@ import type {
   ReaderOperation,
   ReaderState,
   SearchPlan,
+  StepDue,
 } from '../../schema/gen/coordination.ts';
 import type {
   ClaimAction,
@@ -29,6 +30,7 @@ import type {
   Definition,
   JobChange,
   Original,
+  Place,
   PutAction,
   ReaderOptions,
   ReadId,
@@ -44,6 +46,7 @@ import type {
   TupleState,
   WrittenTuple,
 } from '../../schema/gen/results.ts';
+import { bytesOfNeeds } from '../../core/partition/jobs/wait-table.ts';
 import type { Failure } from './failure.ts';
 
 /** Identifies the operation. The router adds the space to a request id. */
@@ -92,6 +95,7 @@ export type RequestedChange =
       readonly template: Uint8Array;
       readonly field: number;
       readonly delta: Uint8Array;
+      readonly willWait?: boolean | undefined;
     }
   | { readonly kind: 'take'; readonly reads: readonly ReadId[] }
   | Omit<ClaimAction, 'holders'>;
@@ -104,6 +108,8 @@ export interface RequestedTransaction {
   readonly changes: readonly RequestedChange[];
   /** The contents of its checks. */
   readonly reads: readonly ReadId[];
+  /** Set once it has waited. */
+  readonly place?: Place | undefined;
   /** Set if the router runs it itself: the call that it serves. */
   readonly procedure?: CallId;
   /** For the router's own reads after a conflict: how long the last attempt took, in ms. */
@@ -192,6 +198,8 @@ export interface ReadRequest {
   readonly transaction?: RequestedTransaction | undefined;
   /** For a transaction: whether it finds the tuples that a take would get. */
   readonly takes?: boolean;
+  /** For a transaction: whether it will wait unless `min` tuples match. */
+  readonly willWait?: boolean;
 }
 export interface TakeRequest {
   readonly kind: 'take';
@@ -322,9 +330,23 @@ export interface SettleRequest {
   readonly many: boolean;
 }
 export interface RequestedWait
-  extends Pick<Wait, 'kind' | 'name' | 'timeoutMs' | 'untilMs' | 'count' | 'reads' | 'isSpread'> {
-  /** Undefined for a sleep, and for a transaction. */
+  extends Pick<Wait, 'kind' | 'name' | 'timeoutMs' | 'untilMs' | 'reads' | 'worker'> {
+  /** What a step waits for. Undefined for a sleep, and for a transaction. */
   readonly template: Uint8Array | undefined;
+  readonly count: number;
+  /** What a transaction lacks, if it does not only wait for `reads`. */
+  readonly place?: Place | undefined;
+}
+/** The wait of a job whose transaction cannot continue. */
+export function waitOfTransaction(reads: readonly ReadId[], place: Place | undefined): RequestedWait {
+  return { kind: 'wait', name: '', template: undefined, count: 0, timeoutMs: undefined, reads, place };
+}
+
+/** Finishes the step that a job waits in. Only the node itself asks for that. */
+interface FinishStepRequest {
+  readonly kind: 'finish-step';
+  readonly space: SpaceRef;
+  readonly due: StepDue;
 }
 export interface SettleItem {
   readonly tuple: TupleId;
@@ -386,6 +408,7 @@ export type Request =
   | CancelRequest
   | ChangeJobsRequest
   | SettleRequest
+  | FinishStepRequest
   | WatchClaimRequest
   | SetScheduleRequest
   | CreateReaderRequest
@@ -466,13 +489,15 @@ export function settledBytes({ outcome }: SettleItem): number {
   if (outcome.kind === 'step')
     return idBytes + ((outcome.result ?? outcome.wait?.template)?.length ?? 0);
   if (outcome.kind !== 'wait') return idBytes;
-  return idBytes * (1 + (outcome.reads?.length ?? 0)) + (outcome.template?.length ?? 0);
+  const { reads = [], template, place } = outcome;
+  return idBytes * (1 + reads.length) + (template?.length ?? 0) + (place ? bytesOfNeeds(place) : 0);
 }
 
 export function transactionBytes(transaction: RequestedTransaction | undefined): number {
   if (transaction === undefined) return 0;
-  const { changes, reads } = transaction;
-  return changes.reduce((sum, change) => sum + changeBytes(change), reads.length * idBytes);
+  const { changes, reads, place } = transaction;
+  const bytes = reads.length * idBytes + (place ? bytesOfNeeds(place) : 0);
+  return changes.reduce((sum, change) => sum + changeBytes(change), bytes);
 }
 
 function changeBytes(change: RequestedChange): number {
@@ -544,6 +569,8 @@ export type Answer =
       readonly missing?: readonly number[] | undefined;
       /** For the take of a transaction: whether the next match did not fit into the answer. */
       readonly isCut?: boolean;
+      /** Instead of tuples, for a read with `willWait`: the transaction must wait with this. */
+      readonly place?: Place;
       /** For a full page: where the next one begins. */
       readonly cursor?: string;
       /** In a transaction: the contents of its check. */

@@ -32,6 +32,8 @@ import { NodeSessions } from './kinds/node-sessions.ts';
 import { ProcedureCall, ProcedureSteps } from './kinds/procedure.ts';
 import { SearchCall } from './kinds/reading.ts';
 import type { SessionOwner } from './kinds/session-owner.ts';
+import { digestOf } from './digest.ts';
+import { failureOfStep } from './procedures/finish-step.ts';
 import { LeaderChanges } from './leader-changes.ts';
 import { noWait, type OpenCall, OpenCalls, type WaitingGroup } from './open-calls.ts';
 import {
@@ -117,6 +119,8 @@ export interface Partitions {
   checkMap(run: (isSeen: boolean) => void): void;
   attach(router: {
     readonly id: RouterId;
+    /** Whether the leaders of this node can send it STEP-DUE. */
+    readonly finishesSteps?: boolean | undefined;
     deliver(messages: readonly FromLeader[]): void;
     leadership(partition: PartitionId, epoch: Term): void;
     /**
@@ -221,6 +225,7 @@ export class Router {
     });
     this.#detach = this.#partitions.attach({
       id: this.id,
+      finishesSteps: true,
       deliver: this.#deliver.bind(this),
       leadership: (partition) => this.#leaderChanges.leads(partition),
       linkBroken: (partition) => this.#leaderChanges.linkBroken(partition, this.#nextCall),
@@ -659,6 +664,7 @@ export class Router {
         epochOf: (partition) => this.#partitions.epochOf(partition),
         nowMs: () => this.#nowMs,
         ageOfNow: () => Math.floor(this.#clock.wallMs()) * agesPerMs + (this.#nextCall % agesPerMs),
+        uniqueId: (call) => digestOf({ router: this.id, call }),
         answer: this.#answer.bind(this),
         afterLayout: (layout, run) => spaces.afterLayout(layout, run),
         after: (delayMs, run) =>
@@ -753,11 +759,22 @@ export class Router {
     if (this.#calls.size === 0) this.#settled?.();
   }
 
+  /** A3: the leader asks again unless the step is stored. */
+  #finishStep(due: FromLeader & { readonly kind: 'step-due' }): void {
+    const report = (answer: Answer): void => {
+      const failed = failureOfStep(due, answer);
+      if (failed !== undefined) this.#send(due.partition, { ...failed, call: this.#newNumber() });
+    };
+    const space = this.#maker.spaces.refTo(due.space);
+    if (!this.#closed) this.#begin({ kind: 'finish-step', space, due }, report);
+  }
+
   #deliver(messages: readonly FromLeader[]): void {
     this.#readClock();
     for (const message of messages) {
       const open = this.#calls.get(message.call);
-      if (open?.wireNumber !== message.call) {
+      if (message.kind === 'step-due') this.#finishStep(message);
+      else if (open?.wireNumber !== message.call) {
         if (message.kind === 'offer') this.#withdraw(message);
       } else if (message.kind !== 'moved') open.call.receive?.(message);
       else this.#moved(open, message.partition, message.layout);

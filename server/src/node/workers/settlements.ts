@@ -1,5 +1,5 @@
 /** Sends what a worker reports about its jobs to their partitions, and replies (protocol X5). */
-import { durationMsMax, errorRow, limits, manyMax } from '@tuplet/proto';
+import { durationMsMax, errorRow, hash32, limits, manyMax } from '@tuplet/proto';
 import { groupBy } from '../../base/group-by.ts';
 import { originOf } from '../../base/ids.ts';
 import { batchShrinking } from '../../core/partition/jobs/job-life.ts';
@@ -19,6 +19,7 @@ import {
   shortened,
   transactionBytes,
   transactionOf,
+  waitOfTransaction,
 } from '../router/request.ts';
 import { fieldOf } from '../router/transactions/commit.ts';
 import { type AssignedJob, type AssignedJobs, interruptionIn } from './assigned-jobs.ts';
@@ -33,6 +34,7 @@ const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'ME
 const openReasons: ReadonlySet<string> = new Set([
   'CONFLICT',
   'CONDITION_FAILED',
+  'MUST_WAIT',
   'KEY_EXISTS',
   'TUPLE_BUSY',
 ]);
@@ -89,9 +91,9 @@ export class Settlements {
 
   receive(reported: Report): void {
     const job = this.#jobs.get(reported.item);
-    const report = job === undefined ? reported : withoutBlame(reported, job);
+    const report = this.#signed(job === undefined ? reported : withoutBlame(reported, job));
     const { outcome } = report.item;
-    this.hasWaited ||= outcome.kind === 'wait' && outcome.template !== undefined;
+    this.hasWaited ||= outcome.kind === 'wait' && (outcome.template ?? outcome.place) !== undefined;
     if (job !== undefined && outcome.kind === 'extend')
       job.timeoutAtMs = this.#context.nowMs + outcome.timeoutMs;
     if (job?.state === 'running' && endsClaim(outcome)) {
@@ -101,6 +103,14 @@ export class Settlements {
       if (slot.counts.running === 0) this.#sizes.ended(slot.hasFailed);
     }
     this.#add({ report, job });
+  }
+
+  /** Q5: a wait names the kind of its worker. */
+  #signed(report: Report): Report {
+    const { outcome } = report.item;
+    if (outcome.kind !== 'wait') return report;
+    const worker = hash32(this.#context.options.template);
+    return { ...report, item: { ...report.item, outcome: { ...outcome, worker } } };
   }
 
   /** Returns jobs to the space that the worker has never got. */
@@ -211,7 +221,11 @@ export class Settlements {
     if (report.item.outcome.kind !== 'complete') this.#rejected(settlement, failure);
     else if (reason === 'CLAIM_LOST' && field === fieldOf(0))
       this.#explain(settlement, true, false);
-    else if (report.id === 0 || !openReasons.has(reason)) this.#rejected(settlement, failure);
+    else if (report.id === 0 && failure.place !== undefined) {
+      const outcome = waitOfTransaction(report.item.outcome.reads, failure.place);
+      this.#count(report, -1);
+      this.#add({ ...settlement, report: this.#signed(ownReport(report.item, outcome)) });
+    } else if (report.id === 0 || !openReasons.has(reason)) this.#rejected(settlement, failure);
     else {
       this.#count(report, -1);
       if (job !== undefined) this.#jobs.reopen(job);

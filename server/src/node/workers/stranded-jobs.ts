@@ -87,7 +87,7 @@ function checkWaits(context: WorkerContext, warned: Set<string>): void {
   const search = { space, template, states: ['waiting'] as const };
   context.ports.call({ ...sample, ...search }, (answer) => {
     for (const { job } of answer.kind === 'found' ? answer.tuples : [])
-      if (job?.wait?.template) check(context, 'wait', templateOf(job.wait), warned);
+      if (job?.wait?.need?.takes) check(context, 'wait', templateOf(job.wait.need), warned);
   });
 }
 

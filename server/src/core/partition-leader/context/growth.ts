@@ -72,7 +72,7 @@ export function growthOfSettlements(space: SpaceId, claims: readonly SettledClai
   for (const { settlement } of claims) {
     if (settlement.kind === 'step') bytes += settlement.result?.length ?? 0;
     if (settlement.kind === 'wait')
-      bytes += settlement.template.length * (1 + settlement.partitions.length);
+      bytes += (settlement.need?.template.length ?? 0) * (1 + settlement.partitions.length);
   }
   return { space, tuples: 0, bytes, addedBytes: bytes, fileBytes: 0, writes: 0, isWork: true };
 }

@@ -1,5 +1,6 @@
 /** Estimates the size of a message, and the memory that it needs while it waits. */
 
+import { bytesOfNeeds } from '../../partition/jobs/wait-table.ts';
 import type { Template } from '@tuplet/proto';
 import type { CallUse, Charge } from '../../../base/call-memory.ts';
 import { noSpace, type SpaceId } from '../../../base/ids.ts';
@@ -73,6 +74,8 @@ function ownBytes(message: ToLeader): number {
       return overheadBytes + (message.template ? templateBytes(message.template) : 0);
     case 'get':
       return message.keys.reduce((bytes, key) => bytes + key.length, overheadBytes);
+    case 'validate':
+      return overheadBytes + 2 * (message.place ? bytesOfNeeds(message.place) : 0);
     case 'sweep':
       return overheadBytes + templateBytes(message.selection.template);
     default:
@@ -93,7 +96,7 @@ function claimBytes({ settlement }: SettledClaim): number {
   let bytes = overheadBytes;
   if (settlement.kind === 'step')
     bytes += (settlement.result ?? settlement.wait?.template)?.length ?? 0;
-  if (settlement.kind === 'wait') bytes += settlement.template.length;
+  if (settlement.kind === 'wait') bytes += bytesOfNeeds(settlement);
   return bytes;
 }
 

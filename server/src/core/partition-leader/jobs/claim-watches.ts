@@ -9,6 +9,7 @@ import type { Outcome } from '../../partition/outcome.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { lockedTooLong, rejectionOfMemory } from '../context/admission.ts';
+import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 
 interface Watch {
@@ -49,10 +50,10 @@ export class ClaimWatches implements RowObserver {
     this.#drop({ from, message });
     if (cancelled) return;
     if (!waits || this.#hasNews(message)) {
-      const { state, blocked, ports } = this.#context;
+      const { state, ports } = this.#context;
       // T4: an intent can belong to a completion that has already committed.
       const intent = state.intents.changerOf(state.tuples.rowIn(message.space, tuple));
-      blocked.afterIntents(
+      awaitIntents(this.#context, 
         intent ? [intent] : [],
         Number.POSITIVE_INFINITY,
         // Confirm the leadership first: a newer leader may have a later state of the claim.

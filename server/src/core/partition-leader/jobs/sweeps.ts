@@ -20,6 +20,7 @@ import {
   rejectionOfMemory,
   spaceDropped,
 } from '../context/admission.ts';
+import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
 import { rowBytes, work } from '../search/comparison-budget.ts';
@@ -230,7 +231,7 @@ export class Sweeps implements RowObserver {
   /** Afterwards, the sweep looks at `tuple` again. */
   #awaitIntents(sweep: Sweep, intents: readonly Intent[], tuple?: TupleId): void {
     sweep.blocked += 1;
-    this.#context.blocked.afterIntents(intents, Number.POSITIVE_INFINITY, () => {
+    awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, () => {
       sweep.blocked -= 1;
       if (tuple !== undefined) sweep.arrived.add(tuple);
     });

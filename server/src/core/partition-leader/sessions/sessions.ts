@@ -238,16 +238,16 @@ export class Admission {
         this.#context.release(parked.message);
         this.#resume(parked);
       }
-      if (asking.parked.size > 0) this.#context.awake.push(next);
+      if (asking.parked.size > 0) this.#context.parked.defer(next);
       else this.#asking.delete(session);
     };
-    this.#context.awake.push(next);
+    this.#context.parked.defer(next);
   }
 
   /** Checks all sessions while no entry is in flight. For tests. */
   verify(): void {
     assert(this.#ending.size === 0, 'the end of a session must be confirmed');
-    const isResuming = this.#context.awake.size > 0;
+    const isResuming = this.#context.parked.hasResumed;
     for (const { stage } of this.#asking.values())
       assert(
         stage === 'asking' || isResuming,

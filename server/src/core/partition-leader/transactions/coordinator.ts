@@ -135,6 +135,7 @@ export class Coordinator {
       age,
       changes,
       reads,
+      place: change.place,
       isWork,
       isPart,
       sent,
@@ -240,6 +241,7 @@ export class Coordinator {
         isWork,
         layout,
         stage,
+        place: attempt.change.place,
         isBatch: attempt.change.isBatch,
         isFirst: partitions.length === 0 && part.partition === sent.busyIn,
       }),
@@ -314,7 +316,7 @@ export class Coordinator {
       attempt.isLogged = false;
       if (outcome.kind !== 'miss') this.#answer(attempt, outcome);
       else if (prepared === undefined || attempt.isWounded) this.#retry(attempt);
-      else this.#context.awake.push(() => this.#decideOwn(attempt));
+      else this.#context.parked.defer(() => this.#decideOwn(attempt));
     });
   }
 

@@ -10,6 +10,7 @@ import { nameOf } from '../../partition/store/intents.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
 import { rejectionOfSpace } from '../context/admission.ts';
 import { growthOfIntent } from '../context/growth.ts';
+import { awaitClient } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import { withoutMovedClaims } from './moved-claims.ts';
@@ -93,6 +94,7 @@ export class Participant {
         attempt,
         changes,
         reads,
+        place: message.place,
         isWork,
         isPart: true,
         freed,
@@ -141,11 +143,11 @@ export class Participant {
    * part must not wait, or has waited long enough.
    */
   #awaitsHolder(request: Preparing, tuple: TupleId): boolean {
-    const { nowMs, busy } = this.#context;
+    const { nowMs } = this.#context;
     if (!request.message.isFirst) return false;
     request.busyEndMs ??= nowMs + busyPartMsMax;
     if (nowMs >= request.busyEndMs) return false;
-    busy.wait(tuple, { endMs: request.busyEndMs, resume: () => this.#decide(request) });
+    awaitClient(this.#context, tuple, request.busyEndMs, () => this.#decide(request));
     return true;
   }
 
@@ -157,7 +159,7 @@ export class Participant {
       if (outcome.kind === 'done') this.#confirm(request);
       else if (result?.kind === 'unchanged' && result.rejection !== undefined)
         this.#vote(request, { kind: 'veto', rejection: result.rejection });
-      else this.#context.awake.push(() => this.#decide(request));
+      else this.#context.parked.defer(() => this.#decide(request));
     });
   }
 
@@ -245,8 +247,6 @@ export class Participant {
   #ask(intent: Intent): void {
     const { state, ports, partition: from } = this.#context;
     const { attempt, space } = intent;
-    // This intent belongs to a waiting job, whose partition always sends the outcome without a query (A3).
-    if (attempt === undefined) return;
     if (ports.map.lineage.hasMerged(attempt.home, attempt.leadership)) {
       this.#abortOrphan(intent, attempt);
       return;

@@ -11,6 +11,7 @@ import type {
   Command,
   Intent,
   Part,
+  Place,
   StoredRejection,
 } from '../../../schema/gen/log.ts';
 import { type RequestRejection, rejected } from '../../../schema/rejections.ts';
@@ -18,18 +19,23 @@ import { checksWork } from '../../partition/entry-work.ts';
 import { encodeKey } from '../../partition/grid/key-checks.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { type Footprint, nameOf } from '../../partition/store/intents.ts';
-import { noRow, type Row } from '../../partition/store/rows.ts';
+import { noRow } from '../../partition/store/rows.ts';
 import { footprintOf, graceMs } from '../../partition/transactions/commit.ts';
 import { isDropped, lockedTooLong, rejectionOfGrowth, spaceDropped } from '../context/admission.ts';
-import type { Blocker } from '../context/blocked-calls.ts';
+import { awaitIntents } from '../context/awaiting.ts';
 import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead } from '../context/open-reads.ts';
 import type { SentChange } from '../tuples/changes.ts';
 import type { Takes } from '../tuples/takes.ts';
+import type { Blocker } from '../wait-queue/parked-calls.ts';
+import { aheadOf, type Reservation } from '../wait-queue/reservations.ts';
+import { TransactionWaiter } from '../waiters/transaction-waiter.ts';
+import type { Visitor, WaitingTransactions } from '../waiters/waiting-transactions.ts';
+import { amountsOf, Increments } from './increments.ts';
 import { type Planned, planChanges } from './planner.ts';
 
-/** How long a change without reads waits for holds, in ms. */
+/** How long a change without reads waits for reservations, in ms. */
 const heldMsMax = 2_500;
 
 /** Why a part cannot commit now. */
@@ -40,6 +46,8 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   readonly age: number;
   /** Breaks a tie of ages (T10). Undefined until the transaction prepares. */
   attempt?: AttemptId;
+  /** Set if the transaction has waited. */
+  readonly place: Place | undefined;
   /** See Prepare. */
   readonly isWork: boolean;
   /** Whether the transaction has other parts. */
@@ -62,6 +70,9 @@ export interface ReadyPart {
   readonly part: Part;
   readonly footprint: Footprint;
   readonly reads: readonly OpenRead[];
+  readonly place: Place | undefined;
+  /** The record on which it has reserved an amount as a waiter, if any. */
+  readonly reserved: TupleId | undefined;
 }
 
 /** How a part continues after a wait. */
@@ -75,6 +86,10 @@ interface Next {
 export class Parts {
   readonly #context: LeaderContext;
   readonly #takes: Takes;
+  readonly #waiters: WaitingTransactions;
+  readonly #increments: Increments;
+  /** The places of the transactions that have an intent here. */
+  readonly #places = new WeakMap<Intent, Place>();
   /** The entries in flight that will lock a tuple with an intent. */
   readonly #preparing = new Map<TupleId, Blocker>();
   /** The parts whose calls count as waiting requests. */
@@ -82,20 +97,22 @@ export class Parts {
   /** T10: the oldest part that waits for an intent. No newer part that collides with it can overtake it. */
   #first: { readonly request: PartRequest; readonly footprint: Footprint } | undefined;
 
-  constructor(context: LeaderContext, takes: Takes) {
+  constructor(context: LeaderContext, takes: Takes, waiters: WaitingTransactions) {
     this.#context = context;
     this.#takes = takes;
+    this.#waiters = waiters;
+    this.#increments = new Increments(context, waiters);
   }
 
   /** Calls `done` once, unless the request is cancelled first. */
   decide(request: PartRequest, done: (verdict: ReadyPart | Refusal) => void): void {
     if (request.isCancelled) {
-      this.#leaveLine(request);
+      this.#stopWaiting(request);
       return;
     }
     const { space, changes } = request;
     const end = (verdict: ReadyPart | Refusal): void => {
-      this.#leaveLine(request);
+      this.#stopWaiting(request);
       if (!request.isCancelled) done(verdict);
     };
     const mayWait = (freesRoom?: boolean): boolean => {
@@ -110,11 +127,17 @@ export class Parts {
       giveUp: () => end(lockedTooLong),
       mayWait,
     };
+    const isQueued = changes.some(({ action }) => action.kind === 'increment' && action.willWait);
+    const visitor = this.#waiters.visit(space, request.age, request.place, isQueued);
+    const prefers = isQueued ? this.#increments.preferenceOf(visitor) : undefined;
+    const hasReads = request.reads.length > 0;
     planChanges(
       this.#context,
-      { space, changes, isForRead: false, hasReads: request.reads.length > 0, mayWait },
+      { space, changes, isForRead: false, hasReads, mayWait, prefers },
       (planned) => {
-        const verdict = request.isCancelled ? lockedTooLong : this.#verdict(request, planned, next);
+        const verdict = request.isCancelled
+          ? lockedTooLong
+          : this.#verdict(request, visitor, planned, next);
         if (verdict !== undefined) end(verdict);
       },
     );
@@ -122,23 +145,41 @@ export class Parts {
 
   /** Logs the entry of a part that is ready. Until it is applied, no take gets the tuples that it changes. */
   log(
-    { part, footprint, reads }: ReadyPart,
+    { part, footprint, reads, place, reserved }: ReadyPart,
     command: Command,
     done: (outcome: Outcome) => void,
   ): void {
-    const { locks, blocked, holds } = this.#context;
+    const { locks, parked, openReads, state } = this.#context;
+    const { amounts } = this.#waiters;
     const slots = footprint.effects.flatMap(({ contents }) => contents?.slot ?? []);
     const prepared = command.kind === 'prepare' ? part.locked : [];
-    holds.pin(reads);
+    const inFlight = amountsOf(part.changes, reserved);
+    openReads.pin(reads, 1);
     for (const tuple of part.locked) locks.enterChange(tuple);
     for (const tuple of prepared) this.#preparing.set(tuple, command);
+    for (const amount of inFlight) amounts.count(amount, 1);
     this.#takes.logWrites(command, slots, (outcome) => {
       for (const tuple of part.locked) locks.leaveChange(tuple);
       for (const tuple of prepared) this.#preparing.delete(tuple);
-      if (prepared.length > 0) blocked.ended(command);
-      holds.unpin(reads);
+      for (const amount of inFlight) amounts.count(amount, -1);
+      if (prepared.length > 0) parked.unpark(command);
+      openReads.pin(reads, -1);
+      const intent = command.kind === 'prepare' ? state.intents.get(command.attempt) : undefined;
+      if (place !== undefined && intent !== undefined) this.#places.set(intent, place);
+      else if (outcome.kind === 'result' && outcome.result.kind === 'committed')
+        this.#waiters.committed(part.space, place, footprint.effects);
       done(outcome);
     });
+  }
+
+  /** Call it when an intent has ended. */
+  intentEnded(intent: Intent, hasCommitted: boolean): void {
+    const { locks, parked } = this.#context;
+    const place = hasCommitted ? this.#places.get(intent) : undefined;
+    const leave = (): void => this.#waiters.committed(intent.space, place, intent.effects);
+    // An entry is being applied. The waiter must leave before the queue is served.
+    if (place !== undefined) parked.park(intent, leave, { age: 0 });
+    locks.ended(intent);
   }
 
   /** Whether the node and the quotas have room for the part now. */
@@ -162,9 +203,9 @@ export class Parts {
   }
 
   /** Undefined if the part waits. */
-  #verdict(request: PartRequest, planned: Planned, next: Next): ReadyPart | Refusal | undefined {
-    const { state, openReads } = this.#context;
-    const { space } = request;
+  #verdict(request: PartRequest, visitor: Visitor, planned: Planned, next: Next): ReadyPart | Refusal | undefined {
+    const { state, openReads, parked, nowMs } = this.#context;
+    const { space, place } = request;
     // Its entry would have no effect, again and again.
     if (isDropped(this.#context, space)) return spaceDropped;
     const reads = openReads.allOf(space, request.reads);
@@ -177,18 +218,21 @@ export class Parts {
     if (planned.kind === 'locked')
       return this.#awaitIntent(request, planned.intent, undefined, next);
     if (planned.kind !== 'planned') return planned;
+    const inTheWay = this.#increments.obstacleOf(space, visitor, planned.changes);
+    if (inTheWay !== undefined && 'cause' in inTheWay) return { kind: 'veto', rejection: inTheWay };
     const checks = checksOf(reads, state.appliedIndex);
     const footprint = footprintOf(state, space, planned.plan, checks);
     const overdue = state.intents.overdueIn(footprint);
     const intent = state.intents.blockerOf(footprint) ?? state.intents.protectorOf(overdue);
     if (intent !== undefined) return this.#awaitIntent(request, intent, footprint, next);
     if (overdue !== noRow) {
-      if (next.mayWait()) this.#context.later(graceMs, next.again);
+      if (next.mayWait()) parked.parkUntil(nowMs + graceMs, next.again);
       return undefined;
     }
     const handed = checks && this.#handedWithKey(space, checks);
     if (handed !== undefined) return { kind: 'busy', tuple: handed };
-    if (this.#awaitsOthers(request, footprint, reads, next)) return undefined;
+    const hold = this.#holdAgainst(request, visitor, footprint, inTheWay);
+    if (this.#awaitsOthers(request, visitor, footprint, reads, hold, next)) return undefined;
     if (!this.#canStillTake(footprint, reads)) return this.conflict(request);
     const rejection = this.#checkGrowth(request, footprint);
     if (rejection !== undefined) return { kind: 'rejected', ...rejection };
@@ -198,6 +242,8 @@ export class Parts {
       part: { space, changes: planned.changes, checks, locked },
       footprint,
       reads,
+      place,
+      reserved: visitor.waiter?.isCounted ? visitor.waiter.reservation?.scope.tuples[0] : undefined,
     };
   }
 
@@ -211,14 +257,14 @@ export class Parts {
     const { space, age, attempt, changes } = request;
     // T10: if the ages are equal, the attempt with the lower id wounds the other. Otherwise both could wait.
     if (age === intent.age && attempt !== undefined && nameOf(attempt) < nameOf(intent.attempt))
-      this.#context.blocked.wound(intent);
+      this.#context.wound(intent);
     const wait = (footprint: Footprint | undefined): void => {
       const first = this.#first;
       if (footprint !== undefined && (first === undefined || age < first.request.age)) {
         this.#first = { request, footprint };
-        if (first !== undefined) this.#context.blocked.ended(first);
+        if (first !== undefined) this.#context.parked.unpark(first);
       }
-      this.#context.blocked.afterIntents([intent], age, again, giveUp);
+      awaitIntents(this.#context, [intent], age, again, giveUp);
     };
     if (known !== undefined || (this.#first?.request.age ?? Number.POSITIVE_INFINITY) <= age)
       wait(known);
@@ -232,33 +278,36 @@ export class Parts {
       );
   }
 
-  #leaveLine(request: PartRequest): void {
+  #stopWaiting(request: PartRequest): void {
     if (request.sent && this.#kept.delete(request)) this.#context.release(request.sent.message);
     const first = this.#first;
     if (first?.request !== request) return;
     this.#first = undefined;
-    this.#context.blocked.ended(first);
+    this.#context.parked.unpark(first);
   }
 
-  /** Lets the part wait for an older one, a hold, an entry in flight or a take. Returns false if it need not. */
+  /** Lets the part wait for an older one, a reservation, an entry in flight or a take. Returns false if it need not. */
   #awaitsOthers(
     request: PartRequest,
+    visitor: Visitor,
     footprint: Footprint,
     reads: readonly OpenRead[],
+    hold: Reservation | undefined,
     { again, mayWait }: Next,
   ): boolean {
-    const { blocked, locks } = this.#context;
-    const { age, busyEndMs } = request;
+    const { parked, locks } = this.#context;
+    const { age, busyEndMs, heldSinceMs } = request;
     const changed = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
     const first = this.#first;
     const blocker =
       (first && first.request.age < age && collide(first.footprint, footprint)
         ? first
         : undefined) ??
-      this.#holdAgainst(request, footprint) ??
+      hold ??
       changed.map((tuple) => this.#preparing.get(tuple)).find(Boolean);
     if (blocker !== undefined) {
-      if (mayWait()) blocked.wait(blocker, age, again);
+      const untilMs = blocker === hold && heldSinceMs ? heldSinceMs + heldMsMax : undefined;
+      if (mayWait()) parked.park(blocker, again, { age: visitor.age, untilMs });
       return true;
     }
     // T2: wait for in-flight changes of the tuples that were read. A claimed tuple keeps its revision when it changes,
@@ -267,15 +316,21 @@ export class Parts {
       footprint.readTuples.find((tuple) => locks.isChanging(tuple)) ??
       changed.find((tuple) => !this.#isFree(tuple, reads));
     // Only a change that has waited for a worker stays ahead of takes. Otherwise changes could starve them.
-    const resumeIn = busyEndMs === undefined ? undefined : this.#context.busy.woken;
-    if (locked !== undefined && mayWait()) locks.block(locked, again, resumeIn);
+    const parking = { age: busyEndMs === undefined ? undefined : age };
+    if (locked !== undefined && mayWait()) parked.park(locked, again, parking);
     return locked !== undefined;
   }
 
   /** T11. A client with a slow clock always looks older, so a change without reads waits at most `heldMsMax`. */
-  #holdAgainst(request: PartRequest, footprint: Footprint): OpenRead | undefined {
-    const { holds, nowMs } = this.#context;
-    const hold = holds.against(footprint, request.age);
+  #holdAgainst(
+    request: PartRequest,
+    visitor: Visitor,
+    footprint: Footprint,
+    counted: Reservation | undefined,
+  ): Reservation | undefined {
+    const { reservations, nowMs } = this.#context;
+    if (!reservations.hasScopes) return undefined;
+    const hold = counted ?? reservations.against(footprint, aheadOf(visitor));
     if (hold === undefined || request.reads.length > 0) return hold;
     request.heldSinceMs ??= nowMs;
     return nowMs < request.heldSinceMs + heldMsMax ? hold : undefined;
@@ -286,27 +341,36 @@ export class Parts {
    * waits for it: otherwise a steady stream of changes would keep it locked forever.
    */
   #isFree(tuple: TupleId, reads: readonly OpenRead[]): boolean {
-    const { locks, state, holds } = this.#context;
+    const { locks, state, reservations, parked, waitQueue } = this.#context;
     const taker = locks.takerOf(tuple);
-    if (taker !== undefined && !reads.includes(taker as OpenRead)) {
-      // An older hold was noticed before, so this one is newer and must give way.
-      if (!holds.has(taker) || !holds.end(taker)) return false;
+    if (taker !== undefined && !reads.some(({ reservation }) => reservation === taker)) {
+      // A reservation ahead was noticed before, so this one must give way, unless it is an offer.
+      if (!reservations.has(taker) || taker.age === 0 || !reservations.end(taker)) return false;
+      // The waiter of that reservation gets it back.
+      if (locks.isTaken(tuple)) return this.#isFree(tuple, reads);
     }
-    return (
-      !locks.isChanging(tuple) ||
-      !(locks.isAwaited(tuple) || this.#takes.isWanted(state.tuples.rowOf(tuple)))
-    );
+    if (!locks.isChanging(tuple)) return true;
+    if (parked.has(tuple)) return false;
+    // Increments that wait can be served meanwhile. Other waiters need those that were served to finish.
+    if (reservations.countedOn(tuple).size > 0) return true;
+    const next = waitQueue.nextFor(state.tuples.rowOf(tuple));
+    return next === undefined || (next instanceof TransactionWaiter && next.isCounted);
   }
 
-  /** After its hold has lapsed, an order or a limit can keep a tuple from the transaction. */
+  /** After its reservation has lapsed, an order or a limit can keep a tuple from the transaction. */
   #canStillTake({ effects }: Footprint, reads: readonly OpenRead[]): boolean {
     const { state, locks, queues } = this.#context;
-    const isHeld = (tuple: TupleId): boolean => reads.includes(locks.takerOf(tuple) as OpenRead);
-    const rows = effects.flatMap(({ tuple, isTaken }) =>
-      isTaken && tuple && !isHeld(tuple) ? state.tuples.rowOf(tuple) : [],
-    );
-    const ready = rows.filter((row: Row) => state.tuples.rows.isReady(row));
-    return ready.length === 0 || queues.admitted(ready).length === ready.length;
+    const isHeld = (tuple: TupleId): boolean =>
+      locks.isTaken(tuple) && reads.some(({ reservation }) => reservation === locks.takerOf(tuple));
+    const canTake = effects.every(({ tuple, isTaken }) => {
+      const row = isTaken && tuple ? state.tuples.rowOf(tuple) : noRow;
+      if (tuple === undefined || row === noRow || !state.tuples.rows.isReady(row)) return true;
+      const isAdmitted = isHeld(tuple) || queues.admits(row);
+      if (isAdmitted) queues.supposeGone(row);
+      return isAdmitted;
+    });
+    queues.endSuppositions();
+    return canTake;
   }
 
   /**

@@ -1,5 +1,6 @@
 /** Chooses the tuples for the changes of a transaction, and plans them on the applied state. */
 import { fieldPaths, manyMax, matching, type Template } from '@tuplet/proto';
+import { assert } from '../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { IncrementAction, PartChange, StoredRejection } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
@@ -11,6 +12,7 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { lookupBytes, rowBytes } from '../search/comparison-budget.ts';
 import { tagKeys } from '../search/conditions.ts';
 import type { SearchCaller } from '../search/searches.ts';
+import { rejectionWithoutMatch } from './increments.ts';
 
 /** Maximum number of slow searches for one template. Other entries can outdate one search while the next one runs. */
 const slowSearchesMax = 4;
@@ -36,6 +38,8 @@ export interface Planning {
   readonly isForRead: boolean;
   /** Whether a read may have seen these changes. */
   readonly hasReads?: boolean;
+  /** Which of several matches an increment should change, if it has the choice. */
+  readonly prefers?: ((row: Row, action: IncrementAction) => boolean) | undefined;
   readonly caller?: SearchCaller | undefined;
   /** Called before a search that needs more turns. If it returns false, the planning ends without a result. */
   readonly mayWait?: (freesRoom: boolean) => boolean;
@@ -98,7 +102,7 @@ class Planner {
       if (invalid) return { kind: 'veto', rejection: { ...invalid, position: each.position } };
       const change =
         each.action.kind === 'increment'
-          ? this.#withTarget(plan, each, each.action.template)
+          ? this.#withTarget(plan, each, each.action)
           : each;
       if (change === 'searches') return change;
       if (change !== each && change !== undefined)
@@ -112,7 +116,7 @@ class Planner {
             limits.entryWorkMax,
           ),
         };
-      const obstacle = change === undefined ? this.#noMatch(each) : plan.add(change);
+      const obstacle = change === undefined ? this.#noMatch(each, changes, plan) : plan.add(change);
       // The commit will report that. The read depends on whether it can happen.
       if (obstacle !== undefined && !isForRead) return obstacle;
       if (change !== undefined) changes.push(change);
@@ -170,8 +174,9 @@ class Planner {
   #withTarget(
     plan: Plan,
     change: PartChange,
-    template: Template,
+    action: IncrementAction,
   ): PartChange | undefined | 'searches' {
+    const { template } = action;
     const { tuples, appliedIndex } = this.#context.state;
     const candidates = this.#candidates.get(template) ?? this.#search(plan, template, 1);
     if (candidates === undefined) return 'searches';
@@ -181,10 +186,11 @@ class Planner {
       row !== noRow &&
       !tuples.rows.isExpired(row, this.#context.state.timestampMs) &&
       plan.matches(row, template);
-    const { isForRead, hasReads } = this.#planning;
-    const isFree = (row: Row): boolean =>
-      isMatch(row) &&
-      (isForRead || hasReads || !tuples.rows.isClaimed(row) || plan.draftOf(row) !== undefined);
+    const { isForRead, hasReads, prefers } = this.#planning;
+    const isPreferred = (row: Row): boolean =>
+      (!tuples.rows.isClaimed(row) || plan.draftOf(row) !== undefined) &&
+      (prefers?.(row, action) ?? true);
+    const isFree = (row: Row): boolean => isMatch(row) && (isForRead || hasReads || isPreferred(row));
     const free = rows.find(isFree);
     if (free !== undefined) return { ...change, target: tuples.idOf(free) };
     // "No match" must be true now, and not only when an earlier search ended.
@@ -192,7 +198,7 @@ class Planner {
     const hasMore = candidates.isCut && (rows.length < manyMax || claimed === undefined);
     if (candidates.index !== appliedIndex || hasMore)
       return this.#search(plan, template, manyMax)
-        ? this.#withTarget(plan, change, template)
+        ? this.#withTarget(plan, change, action)
         : 'searches';
     matching.bytes += plan.drafts.length * rowBytes;
     const own = plan.drafts.find((draft) => draft.contents && plan.matches(draft, template));
@@ -236,11 +242,12 @@ class Planner {
   }
 
   /** T4: an intent may be about to add a match. */
-  #noMatch({ action, position }: PartChange): Obstacle {
-    const template = action.kind === 'increment' ? action.template : undefined;
-    const [intent] = this.#context.state.intents.changersOf(this.#planning.space, template);
-    return intent
-      ? { kind: 'locked', intent }
-      : { kind: 'veto', rejection: { ...rejected('no-match'), position } };
+  #noMatch({ action, position }: PartChange, before: readonly PartChange[], plan: Plan): Obstacle {
+    assert(action.kind === 'increment', 'only an increment can lack a match');
+    const { space } = this.#planning;
+    const [intent] = this.#context.state.intents.changersOf(space, action.template);
+    if (intent !== undefined) return { kind: 'locked', intent };
+    const rejection = rejectionWithoutMatch(this.#context, space, action, before, plan.drafts);
+    return { kind: 'veto', rejection: { ...rejection, position } };
   }
 }

@@ -27,19 +27,22 @@ import type {
   Rank,
   Read,
   Reading,
+  Shortage,
 } from '../../../schema/gen/coordination.ts';
 import type { Intent, StoredRejection } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { describeRejection, type RequestRejection, rejected } from '../../../schema/rejections.ts';
 import { holdsBack } from '../../partition/grid/definition.ts';
 import { contentBytes, described } from '../../partition/jobs/described.ts';
-import { canBeTaken } from '../../partition/jobs/waits.ts';
+import { canBeTaken } from '../../partition/jobs/job-life.ts';
+import { jobsWork } from '../../partition/jobs/job-work.ts';
+import { batches } from '../../partition/store/batches.ts';
 import { comparePositions, noKey, sortKey } from '../../partition/store/order.ts';
 import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Draft, exists, type Plan } from '../../partition/transactions/plan.ts';
 import { firstWrittenAtMs } from '../../partition/tuples/write.ts';
 import { answerTooLarge, lockedTooLong, rejectionOfMemory } from '../context/admission.ts';
-import { olderThan } from '../context/holds.ts';
+import { awaitIntents, queuesOfSpace } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
 import { type OpenRead, type ReadSet, useOf } from '../context/open-reads.ts';
@@ -51,6 +54,10 @@ import { Finder, type Found as Finding } from '../tuples/finder.ts';
 import { rankOf } from '../tuples/rank.ts';
 import { type KeyedRow, knownCount, lookUp } from '../tuples/reads.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
+import { aheadOf, noScope, type Reservation, type Scope } from '../wait-queue/reservations.ts';
+import { namesStrictTag, withoutBounds } from '../waiters/needs.ts';
+import { fingerprintOf } from '../waiters/waiter-searches.ts';
+import type { Visitor, WaitingTransactions } from '../waiters/waiting-transactions.ts';
 import { KeptSearches } from './kept-searches.ts';
 import { additionsOf, planChanges } from './planner.ts';
 
@@ -68,7 +75,7 @@ const addedCounter = countersMax - 2 ** 20;
 
 const offsets = new FieldOffsets();
 const everything = compileTemplate(encodeTemplate([{ matchers: [], rest: true }])) as Template;
-const nothing: ReadSet = { tuples: [], absent: [], absentHashes: new Set(), templates: [] };
+const nothing: ReadSet = { ...noScope, absent: [] };
 
 /** A read on its way to an answer. */
 interface PendingRead {
@@ -77,8 +84,9 @@ interface PendingRead {
   readonly space: SpaceId;
   readonly arrivalMs: number;
   transaction: Reading;
+  readonly visitor: Visitor;
   /** Keeps newer transactions away until the read has its answer. */
-  reservation: OpenRead | undefined;
+  reservation: Reservation | undefined;
   /** Set when it has its answer, or its caller has gone. */
   isOver: boolean;
   /** Set when a take with too few matches has waited for intents that could add more. */
@@ -100,11 +108,11 @@ export class TransactionReads {
   /** By router and call. */
   readonly #pending = new Map<string, PendingRead>();
   readonly #kept: KeptSearches;
-  /** Continues the takes that wait for a queue to be built, or for its share. */
-  readonly #awaitingQueues = new Map<() => void, SpaceId>();
+  readonly #waiters: WaitingTransactions;
 
-  constructor(context: LeaderContext) {
+  constructor(context: LeaderContext, waiters: WaitingTransactions) {
     this.#context = context;
+    this.#waiters = waiters;
     this.#kept = new KeptSearches(context);
   }
 
@@ -119,12 +127,17 @@ export class TransactionReads {
   receive(from: RouterId, message: Read | Count | Get, transaction: Reading): void {
     const space = message.kind === 'read' ? message.query.space : message.space;
     const arrivalMs = this.#context.nowMs;
+    const { age, place, takes, willWait = false } = transaction;
+    // Even a take that would not wait must not get what is reserved for a waiter.
+    const visitor = this.#waiters.visit(space, age, place, willWait || takes);
+    const isInTurn = transaction.conflicts === 0 && !takes && this.#waiters.readsInTurn(visitor);
     const call: PendingRead = {
       from,
       message,
       space,
       arrivalMs,
-      transaction,
+      transaction: isInTurn ? { ...transaction, conflicts: 1 } : transaction,
+      visitor,
       reservation: undefined,
       isOver: false,
     };
@@ -137,8 +150,7 @@ export class TransactionReads {
       return;
     }
     this.#pending.set(callKey(from, message.call), call);
-    if (transaction.takes)
-      this.#context.holds.keepOnly(space, transaction.age, takesOf(transaction));
+    if (takes) this.#context.openReads.keepOnly(space, age, takesOf(transaction));
     if (transaction.takes && transaction.conflicts === 0) this.#plan(call);
     else this.#awaitTurn(call);
     if (!call.isOver) this.#context.charges.set(call, chargeOf(message, useOf(transaction)));
@@ -152,11 +164,6 @@ export class TransactionReads {
     if (pending !== undefined) this.#end(pending);
   }
 
-  /** G4: a take must use a new share at once, because the limiter soon gives it to other partitions. */
-  rebuilt(space: SpaceId): void {
-    for (const [resume, its] of [...this.#awaitingQueues]) if (its === space) resume();
-  }
-
   dropRouter(from: RouterId): void {
     for (const call of this.#pending.values()) if (call.from === from) this.#end(call);
   }
@@ -167,8 +174,13 @@ export class TransactionReads {
     call.isOver = true;
     this.#pending.delete(callKey(call.from, call.message.call));
     this.#context.charges.release(call);
-    if (call.reservation !== undefined) this.#context.openReads.close(call.reservation);
+    this.#unreserve(call);
     return true;
+  }
+
+  #unreserve(call: PendingRead): void {
+    if (call.reservation !== undefined) this.#context.reservations.end(call.reservation);
+    call.reservation = undefined;
   }
 
   /**
@@ -177,32 +189,29 @@ export class TransactionReads {
    */
   #awaitTurn(call: PendingRead): void {
     if (call.isOver) return;
-    const { openReads, holds, blocked } = this.#context;
-    const { space, message } = call;
-    const { age, conflicts } = call.transaction;
+    const { reservations, parked, nowMs } = this.#context;
+    const { space, message, visitor } = call;
+    const { age, owner } = visitor;
+    const { conflicts } = call.transaction;
     const wanted = message.kind === 'get' ? this.#keysOf(message) : matchesOf(templateOf(message));
     if ('cause' in wanted) {
       this.#fail(call, describeRejection(wanted));
       return;
     }
     const read = (): void => this.#afterIntents(call, this.#intentsChanging(space, wanted));
-    const older = conflicts > 0 ? holds.onSame(space, age, wanted) : undefined;
-    if (older !== undefined) blocked.wait(older, age, () => this.#awaitTurn(call));
+    const older = conflicts > 0 ? reservations.onSame(space, wanted, aheadOf(visitor)) : undefined;
+    if (older !== undefined) parked.park(older, () => this.#awaitTurn(call), { age });
     else if (conflicts === 0) read();
     else {
-      call.reservation = openReads.reserve(
-        space,
-        age,
-        wanted,
-        Math.max(holdMsMax, holdMsOf(call.transaction)),
-      );
+      const endMs = nowMs + Math.max(holdMsMax, holdMsOf(call.transaction));
+      call.reservation = reservations.add({ space, age, scope: wanted, endMs, owner });
       this.#context.afterEntriesInFlight(read);
     }
   }
 
   #afterIntents(call: PendingRead, intents: readonly Intent[]): void {
     const giveUp = (): void => this.#fail(call, lockedTooLong);
-    this.#context.blocked.afterIntents(
+    awaitIntents(this.#context, 
       intents,
       call.transaction.age,
       () => this.#plan(call),
@@ -285,8 +294,21 @@ export class TransactionReads {
 
   #read(call: PendingRead, { query, states }: Read, plan: Plan): void {
     const { template, max, order } = query;
-    this.#search(call, plan, { ...query, states }, (search) => {
+    // If its own changes decide what it finds, only it can know what it waits for. So it waits for any change.
+    const canQueue = call.transaction.willWait && !this.#changesAny(plan, withoutBounds(template));
+    const isPromised = (row: Row): boolean =>
+      canQueue === true && this.#waiters.count > 0 && this.#waiters.isPromised(call.visitor, row, template);
+    // With an order, it must not get a later match instead.
+    const filter = (row: Row): boolean =>
+      order !== undefined || !canQueue || !this.#isMatch(row, template) || !isPromised(row);
+    this.#search(call, plan, { ...query, states, ...(canQueue && { filter }) }, (search) => {
       const found = this.#first(query, [...search.rows(), ...changedMatches(plan, template)]);
+      if (canQueue && found.every((seen) => typeof seen === 'number' && isPromised(seen))) {
+        const shortage = this.#shortage(query, 0, 0);
+        this.#answer(call, nothing, { kind: 'found', tuples: [], shortage });
+        return;
+      }
+      if (this.#awaitsReaders(call, this.#tuplesOf(found))) return;
       const tuples = this.#described(found);
       // Without an order, any matches will do. So if there are enough, others can come and go.
       const set =
@@ -299,6 +321,41 @@ export class TransactionReads {
         isCut: tuples.length < found.length || undefined,
       });
     });
+  }
+
+  #isMatch(row: Row, template: Template): boolean {
+    return this.#waiters.count > 0 && this.#context.state.tuples.matches(row, template);
+  }
+
+  /** Whether the transaction has changed a stored match. */
+  #changesAny({ drafts }: Plan, template: Template): boolean {
+    return drafts.some(({ row }) => row !== noRow && this.#context.state.tuples.matches(row, template));
+  }
+
+  /**
+   * T11: a template can find a tuple that another transaction has read in another way. Lets the read wait for that
+   * one if it has had a conflict, or if that one is a waiter ahead. Returns whether it waits.
+   */
+  #awaitsReaders(call: PendingRead, found: Scope): boolean {
+    const { reservations, parked } = this.#context;
+    const { visitor, transaction, space } = call;
+    const isAhead = aheadOf(visitor);
+    const isInTheWay = (each: Reservation): boolean =>
+      each !== call.reservation && isAhead(each) && (transaction.conflicts > 0 || each.waiter?.takes === false);
+    const mayWait = transaction.conflicts > 0 || (transaction.willWait && !visitor.isServed);
+    const ahead = mayWait ? reservations.onSame(space, found, isInTheWay) : undefined;
+    if (ahead === undefined) return false;
+    // Its own reservation could be older than that of a waiter, and keep it from committing.
+    if (ahead.age >= visitor.age) this.#unreserve(call);
+    const again = (): void => (call.reservation ? this.#plan(call) : this.#awaitTurn(call));
+    parked.park(ahead, again, { age: visitor.age });
+    return true;
+  }
+
+  #shortage({ space, template }: Query, taken: number, written: number): Shortage {
+    const { state, ports } = this.#context;
+    const isStrict = namesStrictTag(state, space, template);
+    return { nowMs: ports.timestampMs(), taken, written, isStrict };
   }
 
   #count(call: PendingRead, message: Count, plan: Plan): void {
@@ -353,14 +410,9 @@ export class TransactionReads {
   #continue(call: PendingRead, plan: Plan, search: SlicedSearch, done: () => void): void {
     const { searches, openReads } = this.#context;
     // The plan refers to rows, which can be reused once their tuples are gone. So watch those tuples during the search.
-    const planned = openReads.open(
-      call.space,
-      call.transaction.age,
-      this.#tuplesOf(plan.drafts),
-      0,
-    );
+    const planned = openReads.open(call.space, this.#tuplesOf(plan.drafts));
     searches.add({ router: call.from, call: call.message.call }, search, () => {
-      if (planned.state === 'closed') this.#fail(call, describeRejection(rejected('conflict')));
+      if (planned.isClosed) this.#fail(call, describeRejection(rejected('conflict')));
       else done();
       openReads.close(planned);
     });
@@ -368,8 +420,7 @@ export class TransactionReads {
 
   /** T8: writers must not wait for a long search. If they change its matches, the next attempt only catches up. */
   #holdNothing(call: PendingRead): void {
-    if (call.reservation !== undefined) this.#context.openReads.close(call.reservation);
-    call.reservation = undefined;
+    this.#unreserve(call);
     call.transaction = { ...call.transaction, conflicts: 0 };
   }
 
@@ -378,33 +429,60 @@ export class TransactionReads {
   #take(call: PendingRead, query: Query, plan: Plan): void {
     const { state, limits, queues } = this.#context;
     const { order, max } = query;
-    // G4: the transaction may need all its tuples. But several partitions would compete for the same share.
-    const wanted = call.transaction.isOnlyPartition ? max : 1;
-    const finder = new Finder(this.#context, olderThan(call.transaction.age), wanted);
-    // Semantics 5.27: a commit cannot take an ending job, but a hand-over makes it dead, and so frees its key.
-    const { handsOver } = call.transaction;
-    const isUnchanged = (row: Row): boolean =>
-      plan.draftOf(row) === undefined && (handsOver || canBeTaken(state, row));
-    const atOnce = order === undefined ? findChoice(finder, query, isUnchanged) : undefined;
+    const { visitor, transaction } = call;
+    const finder = this.#finderFor(call, query, plan);
+    const isUnchanged = (row: Row): boolean => plan.draftOf(row) === undefined;
+    const isOpen = (row: Row): boolean =>
+      isUnchanged(row) &&
+      !(transaction.willWait && this.#waiters.isOnItsWay(visitor, state.tuples.idOf(row)));
+    const choose = (using: Finder): Choice | undefined =>
+      this.#withOwnReservation(call, () => findChoice(using, query, isOpen));
+    const atOnce = order === undefined ? choose(finder) : undefined;
     if (atOnce !== undefined) {
       this.#choose(call, query, plan, atOnce);
       return;
     }
     const search = new TakeSearch(this.#context, query, {
       filter: isUnchanged,
-      choose: (known) => findChoice(finder.knowing(known), query, isUnchanged),
+      choose: (known) => choose(finder.knowing(known)),
     });
+    const isInTheWay = (row: Row): boolean => !finder.isReserved(row, query) && !finder.isUnlocked(row);
     const done = (): void => {
       const { choice } = search;
       const rows = order ? search.rows.filter((row) => !queues.isHeldBack(row)) : [];
       const last = rows.findIndex((row) => state.tuples.idOf(row) === choice.free.at(-1));
       // A take with an order must not skip a locked tuple, because the call that has it may give it back.
-      const locked = rows.slice(0, Math.max(max, last)).find((row) => !finder.isUnlocked(row));
+      const locked = this.#withOwnReservation(call, () =>
+        rows.slice(0, Math.max(max, last)).find(isInTheWay),
+      );
       if (locked === undefined) this.#choose(call, query, plan, choice);
       else this.#awaitTuple(call, state.tuples.idOf(locked));
     };
     if (order !== undefined && search.begin(limits.searchSliceRows * rowBytes)) done();
     else this.#continue(call, plan, search, done);
+  }
+
+  #finderFor({ visitor, transaction }: PendingRead, { min, max }: Query, plan: Plan): Finder {
+    const { handsOver, isOnlyPartition } = transaction;
+    return new Finder(this.#context, {
+      isAhead: aheadOf(visitor),
+      isBehind: (other) => !visitor.isServed && this.#waiters.isBehind(visitor, other),
+      // G4: the transaction may need all its tuples. But several partitions would compete for the same share.
+      wanted: isOnlyPartition ? max : 1,
+      gone: plan.drafts.flatMap(({ row, isTaken }) => (isTaken ? row : [])),
+      needed: handsOver ? 0 : min,
+    });
+  }
+
+  /** Runs a search that can find the tuples which are reserved for its own transaction. */
+  #withOwnReservation<Result>({ visitor }: PendingRead, search: () => Result): Result {
+    const { locks, reservations } = this.#context;
+    const own = visitor.waiter?.reservation;
+    if (own?.taken === undefined) return search();
+    locks.leave(own, own.taken);
+    const result = search();
+    reservations.lock(own);
+    return result;
   }
 
   /**
@@ -414,6 +492,7 @@ export class TransactionReads {
   #choose(call: PendingRead, query: Query, plan: Plan, { free, more }: Choice): void {
     const { state } = this.#context;
     const { space, template, max } = query;
+    if (this.#buries(call, free)) return;
     const waiting = this.#awaitingTurn(space, plan);
     const own = changedMatches(plan, template).filter((draft) => this.#isReady(draft));
     const runnable = own.filter((draft) => !waiting.has(draft));
@@ -433,16 +512,39 @@ export class TransactionReads {
     const templates = isShort || query.order ? [template] : [];
     const lacking = isShort && {
       lacks: template,
-      holdsLack: call.transaction.conflicts > 0,
       isHeldBack: runnable.length < own.length || this.#mayHoldBack(query),
     };
     const set = { ...this.#tuplesOf(found), templates, taken, ...lacking };
+    const shortage =
+      isShort && call.transaction.willWait ? this.#shortageOfTake(query, plan, found) : undefined;
+    const { waiter } = call.visitor;
+    if (waiter?.isSpread) waiter.seen = fingerprintOf(free);
     // The router must not put later tuples of other partitions in the place of those that do not fit.
     const isCut = tuples.length < (isShort ? found.length : max) || undefined;
     const ranks = query.order
       ? undefined
       : { all: this.#ranksOf(query, plan, found.slice(0, tuples.length)) };
-    this.#answer(call, set, { kind: 'found', tuples, isCut, ranks });
+    this.#answer(call, set, { kind: 'found', tuples, isCut, ranks, shortage });
+  }
+
+  /** Semantics 5.27: a commit cannot take an ending job. So the take makes it dead, and looks again. */
+  #buries(call: PendingRead, found: readonly TupleId[]): boolean {
+    const { state, limits } = this.#context;
+    // A hand-over does that itself.
+    if (call.transaction.handsOver || state.jobs.count === 0) return false;
+    const ending = found.filter((id) => !canBeTaken(state, state.tuples.rowOf(id)));
+    const [tuples] = batches(limits, ending, (id) => jobsWork(state, [id]));
+    if (tuples !== undefined) this.#context.propose({ kind: 'bury', tuples }, () => this.#plan(call));
+    return tuples !== undefined;
+  }
+
+  #shortageOfTake(query: Query, plan: Plan, found: readonly Seen[]): Shortage {
+    const { tuples } = this.#context.state;
+    const wasMatch = ({ row }: Draft): boolean =>
+      row !== noRow && tuples.rows.isReady(row) && tuples.matches(row, query.template);
+    const own = new Set(found.filter((seen) => typeof seen !== 'number'));
+    const taken = plan.drafts.filter((draft) => !own.has(draft) && wasMatch(draft));
+    return this.#shortage(query, taken.length, [...own].filter((each) => !wasMatch(each)).length);
   }
 
   /** In a queue, the transaction's own tuples come last, as in `#withOwn`. */
@@ -497,7 +599,7 @@ export class TransactionReads {
     const mustWait = intents.length > 0 && (!call.hasAwaitedIntents || more.hidden !== 0);
     call.hasAwaitedIntents ||= mustWait;
     if (mustWait) this.#afterIntents(call, intents);
-    else if (more.isPending) this.#awaitQueue(call);
+    else if (more.isPending || this.#hasOverdueDelays(call)) this.#awaitQueue(call);
     else if (more.hidden === 0) return false;
     else this.#awaitTuple(call, more.hidden);
     return true;
@@ -508,20 +610,29 @@ export class TransactionReads {
     return finder.awaitReceipt(query, call.arrivalMs, undefined, () => this.#plan(call));
   }
 
+  /** A3: after an outage, the delay of a match can be over although no entry has ended it yet. */
+  #hasOverdueDelays({ transaction: { place, procedure, willWait }, arrivalMs }: PendingRead): boolean {
+    const { state, ports, nowMs } = this.#context;
+    const isLastSearch = place?.isJob === true && procedure !== undefined && !willWait;
+    return isLastSearch && state.tuples.deadlines.nextMs <= ports.timestampMs() - (nowMs - arrivalMs);
+  }
+
+  /** G4: a take must use a new share at once, because the limiter soon gives it to other partitions. */
   #awaitQueue(call: PendingRead): void {
-    const resume = (): void => {
-      if (this.#awaitingQueues.delete(resume)) this.#plan(call);
-    };
-    this.#awaitingQueues.set(resume, call.space);
-    this.#context.later(buildPauseMs, resume);
+    const { parked, nowMs } = this.#context;
+    const parking = { untilMs: nowMs + buildPauseMs, age: call.visitor.age };
+    parked.park(queuesOfSpace(call.space), () => this.#plan(call), parking);
   }
 
   #awaitTuple(call: PendingRead, tuple: TupleId): void {
-    const { locks, holds, busy } = this.#context;
+    const { locks, reservations, parked } = this.#context;
     const taker = locks.takerOf(tuple);
-    locks.block(tuple, () => this.#plan(call), busy.woken);
-    // T10: otherwise two transactions could each hold what the other one needs.
-    if (taker && holds.has(taker) && taker.age >= call.transaction.age) holds.end(taker);
+    // T10: otherwise two transactions could each have what the other one needs.
+    const givesWay =
+      reservations.has(taker) && taker.age > 0 && !aheadOf(call.visitor)(taker) && reservations.end(taker);
+    // At once, or the wait queue would reserve the tuple again.
+    if (givesWay) this.#plan(call);
+    else parked.park(tuple, () => this.#plan(call));
   }
 
   #isReady({ row, kind, contents }: Draft): boolean {
@@ -628,24 +739,38 @@ export class TransactionReads {
    */
   #answer(call: PendingRead, found: ReadSet, answer: Found | Counted): void {
     const { openReads } = this.#context;
-    const { space, from, message } = call;
-    const { age, conflicts, takes, changes, readOnlyUser } = call.transaction;
+    const { space, from, message, reservation } = call;
+    const { conflicts, takes, changes, readOnlyUser } = call.transaction;
     const guards = changes.flatMap(({ action }) =>
       action.kind === 'increment' ? action.template : [],
     );
     const set = { ...found, templates: [...found.templates, ...guards] };
-    const holds = (conflicts > 0 || takes) && guards.length <= heldGuardsMax;
     if (!this.#end(call)) return;
-    const read = openReads.open(
-      space,
-      age,
-      set,
-      holds ? holdMsOf(call.transaction) : 0,
-      readOnlyUser,
-    );
-    // The takes that have waited for the reservation must also wait for its hold.
-    if (call.reservation !== undefined) read.serial = call.reservation.serial;
+    const read = openReads.open(space, set, readOnlyUser);
+    if ((conflicts > 0 || takes) && guards.length <= heldGuardsMax) {
+      const hold = this.#hold(call, read);
+      // The takes that have waited for the first reservation must also wait for this one.
+      if (reservation !== undefined) hold.serial = reservation.serial;
+    }
     this.#context.answer(from, message.call, { ...answer, read: openReads.idOf(read) });
+  }
+
+  /** T11. The tuples that a woken waiter takes move to this reservation, and return if the run fails. */
+  #hold({ visitor, transaction }: PendingRead, read: OpenRead): Reservation {
+    const { openReads, reservations, locks, nowMs } = this.#context;
+    const { age, owner, waiter } = visitor;
+    const { templates, lacks, tuples, absentHashes } = read.set;
+    const own = waiter?.reservation;
+    if (own !== undefined) locks.leave(own, read.taken ?? []);
+    // Most takes with too few matches will wait, so they keep new ones away only after a conflict.
+    const held = transaction.conflicts > 0 ? templates : templates.filter((each) => each !== lacks);
+    return openReads.reserve(read, transaction.age, {
+      age,
+      owner,
+      scope: { tuples, absentHashes, templates: held },
+      endMs: nowMs + holdMsOf(transaction),
+      onEnd: own && (() => reservations.lock(own)),
+    });
   }
 
   #fail(call: PendingRead, rejection: RequestRejection): void {

@@ -1,34 +1,40 @@
-/** Confirms the reads of a transaction without changes, or waits until they change (protocol T7, T9). */
-import {
-  type CallId,
-  callKey,
-  type RouterId,
-  type SpaceId,
-  type TupleId,
-} from '../../../base/ids.ts';
-import type { Answer, Validate } from '../../../schema/gen/coordination.ts';
-import { describeRejection, rejected } from '../../../schema/rejections.ts';
+/** Confirms the reads of a transaction without changes, or lets it wait (protocol T7). */
+import type { RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
+import type { Validate } from '../../../schema/gen/coordination.ts';
+import { describeRejection } from '../../../schema/rejections.ts';
 import type { Footprint } from '../../partition/store/intents.ts';
 import { lockedTooLong } from '../context/admission.ts';
+import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead } from '../context/open-reads.ts';
-
-const changed: Answer = { kind: 'rejected', ...describeRejection(rejected('conflict')) };
+import { type CallWaiters, runAgain } from '../waiters/call-waiters.ts';
+import type { WaitingTransactions } from '../waiters/waiting-transactions.ts';
 
 export class Validations {
   readonly #context: LeaderContext;
-  /** The calls that wait for a change. */
-  readonly #waiting = new Map<string, { readonly from: RouterId; readonly stop: () => void }>();
+  readonly #waiters: WaitingTransactions;
+  readonly #calls: CallWaiters;
 
-  constructor(context: LeaderContext) {
+  constructor(context: LeaderContext, waiters: WaitingTransactions, calls: CallWaiters) {
     this.#context = context;
+    this.#waiters = waiters;
+    this.#calls = calls;
   }
 
   receive(from: RouterId, received: Validate): void {
     const message = this.#withOwnReads(received);
-    if (message.waits) this.#wait(from, message);
+    const isUnchanged = this.#calls.isUnchanged(from, message.call);
+    if (isUnchanged !== undefined && !message.waits) this.#endWait(from, message, isUnchanged);
+    else if (message.waits) this.#calls.enter(from, message);
     else if (message.keepsHolds) this.#keepHolds(from, message);
     else this.#validate(from, message);
+  }
+
+  /** Q8: a change that has come in time counts, even if its waiters were not woken yet. */
+  #endWait(from: RouterId, { call }: Validate, isUnchanged: boolean): void {
+    this.#calls.cancel(from, call);
+    if (!isUnchanged) this.#context.answer(from, call, runAgain);
+    else this.#context.ports.confirm(() => this.#context.answer(from, call, { kind: 'done' }));
   }
 
   /** A validation ends its reads, so a user that guessed checks could abort every transaction of the space. */
@@ -49,7 +55,7 @@ export class Validations {
    * most one intent, or two writers could take turns forever. Its next run has holds, which block them.
    */
   #validate(from: RouterId, message: Validate, hasWounded = false): void {
-    const { state, openReads, conflicts, blocked, ports } = this.#context;
+    const { state, openReads, conflicts, ports } = this.#context;
     const { call, space, age } = message;
     const reads = openReads.allOf(space, message.reads);
     const intent =
@@ -60,13 +66,14 @@ export class Validations {
     if (intent !== undefined && !(wounds && hasWounded)) {
       const giveUp = (): void => this.#context.answer(from, call, lockedTooLong);
       const again = (): void => this.#validate(from, message, hasWounded || wounds);
-      blocked.afterIntents([intent], age, again, giveUp);
+      awaitIntents(this.#context, [intent], age, again, giveUp);
       return;
     }
     openReads.closeAll(space, message.reads);
+    if (reads !== undefined && intent === undefined) this.#waiters.committed(space, message.place, []);
     if (reads !== undefined && intent === undefined)
       ports.confirm(() => this.#context.answer(from, call, { kind: 'done' }));
-    else if (message.isProcedure) this.#context.answer(from, call, changed);
+    else if (message.isProcedure) this.#context.answer(from, call, runAgain);
     else
       this.#context.answer(from, call, {
         kind: 'rejected',
@@ -79,35 +86,11 @@ export class Validations {
    * their transaction already holds all its tuples and waits for no other.
    */
   #keepHolds(from: RouterId, { call, space, reads: ids }: Validate): void {
-    const { openReads, holds } = this.#context;
-    const reads = openReads.allOf(space, ids);
-    const areHeld = reads?.every((read) => holds.has(read));
-    for (const read of (areHeld && reads) || []) read.age = 0;
-    this.#context.answer(from, call, areHeld ? { kind: 'done' } : changed);
-  }
-
-  #wait(from: RouterId, { call, space, reads }: Validate): void {
-    const key = callKey(from, call);
-    let isOver = false;
-    const stop = this.#context.openReads.watch(space, reads, () => {
-      isOver = true;
-      this.#waiting.delete(key);
-      this.#context.answer(from, call, changed);
-    });
-    if (!isOver) this.#waiting.set(key, { from, stop });
-  }
-
-  cancel(from: RouterId, call: CallId): void {
-    this.#waiting.get(callKey(from, call))?.stop();
-    this.#waiting.delete(callKey(from, call));
-  }
-
-  dropRouter(router: RouterId): void {
-    for (const [key, { from, stop }] of this.#waiting) {
-      if (from !== router) continue;
-      stop();
-      this.#waiting.delete(key);
-    }
+    const { openReads, reservations } = this.#context;
+    const holds = openReads.allOf(space, ids)?.map(({ reservation }) => reservation);
+    const areHeld = holds?.every((each) => reservations.has(each));
+    for (const each of (areHeld && holds) || []) if (each !== undefined) each.age = 0;
+    this.#context.answer(from, call, areHeld ? { kind: 'done' } : runAgain);
   }
 }
 

@@ -12,9 +12,10 @@ import type { RequestRejection } from '../../../schema/rejections.ts';
 import { storedOutcome } from '../../partition/apply.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { lockedTooLong, tooManyDeliveries } from '../context/admission.ts';
-import { busyMsMax } from '../context/busy-tuples.ts';
+import { awaitClient, awaitIntents, busyMsMax } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
+import type { Blocker } from '../wait-queue/parked-calls.ts';
 import type { OutboxMessages } from './outbox-delivery.ts';
 
 /** A retry waits at most this long for the outbox, in ms. A receiver may have no leader. */
@@ -54,8 +55,6 @@ export class Changes {
   readonly #decide: (sent: SentChange) => void;
   /** The changes without an operation id, which routers cannot simply resend, and those that have met a busy tuple. */
   readonly #unanswered = new Map<SentChange['message'], SentChange>();
-  /** Functions that retry the changes which wait for the next leader of a partition. */
-  readonly #awaitingLeader = new Map<PartitionId, Set<() => void>>();
 
   /** `decide` is called for a change that has waited, or whose entry had no effect. */
   constructor(
@@ -98,7 +97,7 @@ export class Changes {
     else if (intent !== undefined) {
       const { age = ageOfNow(this.#context) } = sent;
       const giveUp = (): void => this.reject(sent, lockedTooLong);
-      this.#context.blocked.afterIntents(
+      awaitIntents(this.#context, 
         [intent],
         age,
         () => this.#decide({ ...sent, age }),
@@ -114,13 +113,16 @@ export class Changes {
 
   /** Decides a change again, when the log has room. */
   retry(sent: SentChange): void {
-    this.#context.awake.push(() => this.#decide(sent));
+    this.#context.parked.defer(() => this.#decide(sent));
   }
 
   /** Like `retry`, but first waits until these partitions have applied what the outbox has for them now. */
   retryWhenDelivered(sent: SentChange, partitions: readonly PartitionId[]): void {
-    const resume = this.#retryLater(sent, deliveryMsMax);
-    if (resume !== undefined) this.#outboxMessages.whenAllDelivered(resume, partitions);
+    // The outbox can keep this for a long time, so it must not refer to the request.
+    const delivery = {};
+    const { parked } = this.#context;
+    this.#retryAfter(sent, delivery, deliveryMsMax);
+    this.#outboxMessages.whenAllDelivered(parked.unpark.bind(parked, delivery), partitions);
   }
 
   /** Like `retry`, but first waits until another partition has split or merged. It then has a new leader. Gives up with `late`. */
@@ -131,37 +133,23 @@ export class Changes {
       this.reject(sent, late);
       return;
     }
-    const waiting = this.#awaitingLeader.get(partition) ?? new Set();
-    const resume = this.#retryLater(
-      { ...sent, layoutWaitEndMs },
-      askAgainMs,
-      () => resume && waiting.delete(resume),
-    );
-    if (resume !== undefined) this.#awaitingLeader.set(partition, waiting.add(resume));
+    this.#retryAfter({ ...sent, layoutWaitEndMs }, nextLeaderOf(partition), askAgainMs);
   }
 
   /** See `Leader.resendTo`. */
   resendTo(partition: PartitionId): void {
-    for (const resume of this.#awaitingLeader.get(partition) ?? []) resume();
+    this.#context.parked.unpark(nextLeaderOf(partition));
   }
 
-  /** Retries a change after some time. Returns a function that does it earlier, or undefined if there is no room to wait. */
-  #retryLater(sent: SentChange, msMax: number, onRetry?: () => void): (() => void) | undefined {
-    if (this.#context.keep(sent.message) !== undefined) {
-      this.retry(sent);
-      return undefined;
-    }
-    // Callers can keep `resume` for a long time, so it must release the request.
-    const waiting = [sent];
+  /** Retries a change when a blocker has ended, or after some time. At once if there is no room to wait. */
+  #retryAfter(sent: SentChange, blocker: Blocker, msMax: number): void {
+    const { parked, nowMs } = this.#context;
     const resume = (): void => {
-      onRetry?.();
-      for (const each of waiting.splice(0)) {
-        this.#context.release(each.message);
-        this.retry(each);
-      }
+      this.#context.release(sent.message);
+      this.#decide(sent);
     };
-    this.#context.later(msMax, resume);
-    return resume;
+    if (this.#context.keep(sent.message) !== undefined) this.retry(sent);
+    else parked.park(blocker, resume, { untilMs: nowMs + msMax });
   }
 
   /**
@@ -169,7 +157,7 @@ export class Changes {
    * tuple in another partition cannot be watched, so pass `pauseMs` to retry after a pause instead.
    */
   awaitHolder(sent: SentChange, tuple: TupleId, pauseMs?: number): void {
-    const { nowMs, busy } = this.#context;
+    const { nowMs, parked } = this.#context;
     const { waitedMs = 0 } = sent.message;
     const { busyEndMs: endMs = nowMs + Math.max(busyMsMin, busyMsMax - waitedMs) } = sent;
     if (nowMs >= endMs && sent.failure === undefined && readsInSeveralParts(sent)) {
@@ -187,9 +175,9 @@ export class Changes {
       this.#context.release(sent.message);
       this.#decide({ ...sent, busyEndMs: endMs });
     };
-    if (pauseMs === undefined) busy.wait(tuple, { endMs, resume });
-    else if (pauseMs === 0) this.#context.awake.push(resume);
-    else this.#context.later(pauseMs, resume);
+    if (pauseMs === undefined) awaitClient(this.#context, tuple, endMs, resume);
+    else if (pauseMs === 0) parked.defer(resume);
+    else parked.parkUntil(nowMs + pauseMs, resume);
   }
 
   /** Rejects a change before it is logged. If it already has a result, answers with that. */
@@ -224,4 +212,8 @@ function readsInSeveralParts({ message: { change } }: SentChange): boolean {
 function stillBusy(tuple: TupleId): RequestRejection {
   const message = `tuple ${tuple} is still claimed or handed over after ${busyMsMax} ms; to change its own job, a worker uses claim.complete or claim.transact`;
   return { reason: 'TUPLE_BUSY', message };
+}
+
+function nextLeaderOf(partition: PartitionId): Blocker {
+  return `leader of partition ${partition}`;
 }

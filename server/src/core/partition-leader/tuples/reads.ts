@@ -13,6 +13,7 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { answerTooLarge, lockedTooLong, rejectionOfMemory } from '../context/admission.ts';
+import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { countAnswerRow, lookupBytes, rowBytes, work } from '../search/comparison-budget.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
@@ -147,7 +148,7 @@ export class Reads implements RowObserver {
     if (intents.length === 0) run();
     else if (noRoom !== undefined) fail(noRoom);
     else
-      context.blocked.afterIntents(
+      awaitIntents(this.#context, 
         intents,
         Number.POSITIVE_INFINITY,
         after(run),
@@ -334,14 +335,14 @@ export class Reads implements RowObserver {
 
   /** T4. Too few matches are no answer while any intent may have more. Returns whether the read waits. */
   #awaitsIntents(waiting: WaitingRead, isEnough: boolean): boolean {
-    const { state, blocked } = this.#context;
+    const { state } = this.#context;
     const { space, template } = waiting.query;
     const intents =
       isEnough && waiting.hasAwaitedIntents ? [] : state.intents.changersOf(space, template);
     if (intents.length === 0) return false;
     waiting.hasAwaitedIntents = true;
     if (this.#wait(waiting))
-      blocked.afterIntents(intents, Number.POSITIVE_INFINITY, () => this.#awake.add(waiting));
+      awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, () => this.#awake.add(waiting));
     return true;
   }
 

@@ -6,12 +6,11 @@
  *                 ▲           │          │ the tuple was gone
  *                 └─ TAKE ─ paused ◀─────┘
  *
- * A take that finds no match waits in line. When a tuple becomes ready or is unlocked, the
- * first waiting take that matches gets it: a direct one with a log entry at once, any other one as
- * an offer, which locks the tuple until the take's router has accepted or declined it.
+ * A take that finds no match joins the wait queue. When its turn comes, a direct take gets its tuples with a log entry
+ * at once. Any other one gets an offer, which reserves them until its router has accepted or declined it.
  */
 
-import { FieldOffsets, limits, matching, matchTuple, type Template } from '@tuplet/proto';
+import { FieldOffsets, limits, matching, matchTuple } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import type {
   CallId,
@@ -22,11 +21,13 @@ import type {
   SpaceId,
   TupleId,
 } from '../../../base/ids.ts';
+import { toByteString } from '../../../schema/fields.ts';
 import type {
   Accept,
   Answer,
   Decline,
   EndWait,
+  Query,
   Take,
   Withdraw,
 } from '../../../schema/gen/coordination.ts';
@@ -35,16 +36,18 @@ import { storedOutcome } from '../../partition/apply.ts';
 import type { OperationOutcome } from '../../partition/outcome.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import { minTooLarge, rejectionOfMemory, rejectionOfTake } from '../context/admission.ts';
+import { awaitIntents, queuesOfSpace } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Settle } from '../context/ports.ts';
-import { rowBytes, work } from '../search/comparison-budget.ts';
-import type { Queue } from '../search/queues/queue.ts';
-import { WaitingIndex } from '../search/waiting-index.ts';
-import { Finder, type Found } from './finder.ts';
+import { rowBytes } from '../search/comparison-budget.ts';
+import { isBefore } from '../search/ranked-list.ts';
+import type { Service, Verdict, Waiter } from '../wait-queue/lane.ts';
+import { type IsAhead, noScope } from '../wait-queue/reservations.ts';
+import { Finder, type Found, judgeForTake } from './finder.ts';
 import { LaterStages } from './pipeline-stages.ts';
 import { isByAge, rankOf } from './rank.ts';
 import { TakeSearch } from './take-search.ts';
-import { nextStates, noTuples, Waiter, type WaiterState, Waiters } from './waiter.ts';
+import { nextStates, noTuples, WaitingTake, type WaiterState, WaitingTakes } from './waiter.ts';
 
 /**
  * An offer lasts at least this long, in ms (protocol W3). Much longer than a usual round trip.
@@ -60,8 +63,8 @@ const laterStagesMs = 10;
 /** Caps each sample of the acceptance latency, in ms, so that a suspended router cannot skew the average. */
 const acceptMsMax = 1_000;
 
-/** Finding the waiting take for one job costs about as much as running the searches of this many takes. */
-const takesPerHead = 4;
+/** Each take with a longer template has a lane of its own, because its key would cost too much. In bytes. */
+const sharedTemplateBytesMax = 1_024;
 
 const holdLost = {
   kind: 'rejected',
@@ -69,38 +72,13 @@ const holdLost = {
   message: 'the partition that held the tuples has a new leader',
 } as const;
 
-interface Offer {
-  readonly waiter: Waiter;
-  readonly offer: number;
-  readonly beganMs: number;
-}
-
-function isOpen({ waiter, offer }: Offer): boolean {
-  return waiter.state === 'offered' && waiter.offer === offer;
-}
-
-/** Decides which take gets which tuple (W1). */
-export class Takes {
+/** Gives takes their tuples (W1). */
+export class Takes implements Service<WaitingTake> {
   readonly stages: LaterStages;
   readonly #context: LeaderContext;
   readonly #finder: Finder;
-  readonly #all = new Waiters();
-  /** The takes in state `waiting`. Invariant after `settle`: none of them has an unlocked match. */
-  readonly #line: WaitingIndex<Waiter>;
-  /**
-   * Takes in state `waiting` whose locked match was released. Thousands can wait for one tuple, so they
-   * search again in slices.
-   */
-  readonly #awake = new Set<Waiter>();
-  /**
-   * Takes in state `waiting` whose matches can be in a queue, in the order of their arrival. Under undefined are
-   * those with several queues.
-   */
-  readonly #byQueue = new Map<Queue | undefined, Set<Waiter>>();
-  /** Takes in state `paused` that wait for `laterStagesMs`. */
-  readonly #held = new Set<Waiter>();
-  // Invariant: sorted by time. Contains the offers of this epoch, including some that have ended.
-  #offers: Offer[] = [];
+  readonly #all = new WaitingTakes();
+  #openOffers = 0;
   #offerCount = 0;
   /**
    * W3: moving average of the time from an offer to its acceptance. Offers must outlast it, or an overloaded node would
@@ -118,7 +96,6 @@ export class Takes {
     this.#context = context;
     this.#finder = new Finder(context);
     this.stages = new LaterStages(context, this.#finder);
-    this.#line = new WaitingIndex((waiter) => this.#awake.add(waiter));
   }
 
   get count(): number {
@@ -127,12 +104,7 @@ export class Takes {
 
   /** Number of open offers. */
   get offers(): number {
-    return this.#offers.filter(isOpen).length;
-  }
-
-  /** Whether a new tuple can serve a take. */
-  get isWaiting(): boolean {
-    return this.#line.count > 0;
+    return this.#openOffers;
   }
 
   // What a take's router says.
@@ -171,7 +143,7 @@ export class Takes {
       this.#context.answer(from, call, rejection);
       return;
     }
-    const waiter = new Waiter(from, message, this.#context);
+    const waiter = new WaitingTake(from, message, this.#context, this);
     this.#all.add(waiter);
     this.#match(waiter);
     if (waiter.state === 'gone') return;
@@ -231,7 +203,7 @@ export class Takes {
    * Returns the offered tuples or, if the offer lapsed and they are gone, other free matches. Under overload every
    * offer lapses. Answering each with MISS would only cause retries that add to the load.
    */
-  #accepted(waiter: Waiter): readonly TupleId[] {
+  #accepted(waiter: WaitingTake): readonly TupleId[] {
     if (this.#canHand(waiter)) return waiter.tuples;
     const hasLapsed = waiter.state === 'paused' && waiter.tuples.length > 0;
     const found = hasLapsed ? this.#finderFor(waiter).free(waiter.query) : undefined;
@@ -239,7 +211,7 @@ export class Takes {
   }
 
   /** Whether the tuples of an offer are still free for this take, even if the offer has expired. */
-  #canHand({ state, tuples, query }: Waiter): boolean {
+  #canHand({ state, tuples, query }: WaitingTake): boolean {
     if (state === 'offered') return tuples.every((tuple) => this.#isVisible(tuple));
     if (tuples.length === 0 || !tuples.every((tuple) => this.#isFreeMatch(tuple, query.template)))
       return false;
@@ -258,7 +230,7 @@ export class Takes {
     return row >= 0 && rows.visible(row, timestampMs);
   }
 
-  #isFreeMatch(tuple: TupleId, template: Waiter['query']['template']): boolean {
+  #isFreeMatch(tuple: TupleId, template: WaitingTake['query']['template']): boolean {
     if (!this.#isVisible(tuple) || this.#context.locks.isLocked(tuple)) return false;
     // The tuple may have been replaced since the offer expired.
     const bytes = this.#context.state.tuples.bytesOf(this.#context.state.tuples.rowOf(tuple));
@@ -282,112 +254,30 @@ export class Takes {
   }
 
   /** The take of this call. Undefined if the client has sent the take again with a later call. */
-  #waiterOf(from: RouterId, { operation, call }: EndWait | Withdraw): Waiter | undefined {
+  #waiterOf(from: RouterId, { operation, call }: EndWait | Withdraw): WaitingTake | undefined {
     const waiter = this.#all.get(operation);
     return waiter?.router === from && waiter.call === call ? waiter : undefined;
   }
 
-  // What happens to the tuples and sessions.
+  // What the wait queue asks.
 
-  /** W1: a tuple is ready and unlocked. The first waiting take that matches gets it. */
-  free(tuple: TupleId): void {
-    // That take may get other tuples instead. Then the next one can get this tuple.
-    while (this.#line.count > 0 && this.#serveFirstWaiter(tuple));
+  judge(waiter: WaitingTake, row: Row): Verdict {
+    return judgeForTake(this.#context, waiter, row, false, aheadOf(waiter));
   }
 
-  /**
-   * Serves the first waiting take that matches `tuple`. Returns true if that take may have chosen other tuples, so that
-   * this one may still be free for the next take.
-   */
-  #serveFirstWaiter(tuple: TupleId): boolean {
-    const state = this.#context.state;
-    const row = state.tuples.rowOf(tuple);
-    if (row < 0 || !state.tuples.rows.visible(row, state.timestampMs) || !this.#finder.isFree(row))
-      return false;
-    const space = state.tuples.rows.space(row);
-    // One entry can free the next job of every key, so large ones must fit into the limit for comparisons.
-    if (state.tuples.canSpill(row) && !this.#line.wantsTuple(space)) return false;
-    if (state.tuples.rows.stubBytes(row) > 0) matching.bytes += state.tuples.rows.size(row);
-    const bytes = state.tuples.bytesOf(row);
-    const waiter = this.#line.first(
-      space,
-      bytes,
-      this.#offsets.scan(bytes),
-      (each) =>
-        !this.#finder.isReserved(row, each.query) && (each.query.min <= 1 || this.#hasEnough(each)),
-    );
-    if (waiter === undefined || !this.#finderFor(waiter).isUnlocked(row)) return false;
-    const hasChoice =
-      waiter.query.order !== undefined || this.#context.queues.queueOf(row) !== undefined;
-    if (waiter.query.max === 1 && !hasChoice) {
-      this.#give(waiter, [tuple]);
-      return false;
-    }
+  serve(waiter: WaitingTake, row: Row): void {
+    const { state, queues } = this.#context;
+    const { order, max } = waiter.query;
+    const hasChoice = max > 1 || order !== undefined || queues.queueOf(row) !== undefined;
+    if (hasChoice) this.#match(waiter);
+    else this.#give(waiter, [state.tuples.idOf(row)]);
+  }
+
+  search(waiter: WaitingTake): void {
     this.#match(waiter);
-    return waiter.state !== 'waiting';
   }
 
-  /** W1: a job of this queue may have become able to run. The waiting takes look for it in turn. */
-  open(queue: Queue): void {
-    // Of ordered keys, only the heads can run. If they are few, it is cheaper to look up their takes.
-    const heads = queue.definition.isOrdered && queue.all.heads(this.#line.count / takesPerHead);
-    if (heads) {
-      for (const row of heads) this.free(this.#context.state.tuples.idOf(row));
-      return;
-    }
-    const unserved = new Set<Template>();
-    for (const waiters of [this.#byQueue.get(queue), this.#byQueue.get(undefined)])
-      for (const waiter of waiters ?? []) {
-        if (!queue.hasNext) return;
-        const { template, min, space, claim } = waiter.query;
-        if (space !== queue.defined.space || (unserved.has(template) && !claim?.canEnd)) continue;
-        if (matching.bytes >= work.comparedEnd) this.#awake.add(waiter);
-        else this.#match(waiter);
-        matching.bytes += rowBytes;
-        if (waiter.state === 'waiting' && min === 1 && !this.#awake.has(waiter))
-          unserved.add(template);
-      }
-  }
-
-  /** The queues of a space have changed, so all its waiting takes look again. */
-  rebuilt(space: SpaceId): void {
-    for (const waiter of this.#all) {
-      if (waiter.state !== 'waiting' || waiter.query.space !== space) continue;
-      this.#leaveQueue(waiter);
-      this.#awake.add(waiter);
-    }
-  }
-
-  /** Whether a take that needs several tuples has enough, now that there is another match. */
-  #hasEnough(waiter: Waiter): boolean {
-    waiter.lacking -= 1;
-    if (waiter.lacking > 0) return false;
-    const found = this.#finderFor(waiter).free(waiter.query);
-    if (found === undefined) {
-      this.#awake.add(waiter);
-      return false;
-    }
-    waiter.lacking = waiter.query.min - found.tuples.length;
-    return found.isEnough;
-  }
-
-  /** Call it at each tick. W3: ends offers that were not accepted in time. */
-  tick(): void {
-    this.stages.tick();
-    for (const waiter of this.#held)
-      if (waiter.heldUntilMs <= this.#context.nowMs) this.#match(waiter);
-    const lapseMs = Math.max(offerLapseMs, 2 * this.#acceptMs);
-    let over = 0;
-    for (const offer of this.#offers) {
-      const { waiter, beganMs } = offer;
-      if (beganMs + lapseMs > this.#context.nowMs) break;
-      over += 1;
-      if (!isOpen(offer)) continue;
-      // Keep the tuples: a late acceptance can still get them if they are free.
-      this.#enter(waiter, 'paused', waiter.tuples);
-    }
-    if (over > 0) this.#offers = this.#offers.slice(over);
-  }
+  // What happens to sessions and routers.
 
   /** E4: answers the takes of an ended session. */
   dropSession(session: SessionId): void {
@@ -419,25 +309,6 @@ export class Takes {
     for (const waiter of [...this.#all]) if (waiter.router === router) this.#drop(waiter);
   }
 
-  // Takes that must search again.
-
-  /** Whether `resume` has work for the next turn. */
-  get hasAwake(): boolean {
-    return this.#awake.size > 0;
-  }
-
-  /** Lets takes search again whose locked match was released, as many as fit into a slice. */
-  resume(): void {
-    const end = matching.bytes + this.#context.limits.searchSliceRows * rowBytes;
-    for (const waiter of this.#awake) {
-      if (matching.bytes >= end) return;
-      // A search costs something even if it finds no tuple to compare.
-      matching.bytes += rowBytes;
-      this.#awake.delete(waiter);
-      this.#match(waiter);
-    }
-  }
-
   // Takes that get a tuple with its write.
 
   /**
@@ -449,13 +320,13 @@ export class Takes {
     space: SpaceId,
     { bytes, slot, delayMs }: NewTuple,
     isAlone: boolean,
-  ): Waiter | undefined {
+  ): WaitingTake | undefined {
     // The tuple may not be ready when it is written.
     if (delayMs !== undefined) return undefined;
-    const { queues, isDefining } = this.#context;
-    if (!this.isWaiting || isDefining || queues.mayHoldBack(space, bytes)) return undefined;
-    const waiter = this.#line.first(space, bytes, this.#offsets.scan(bytes));
-    if (waiter?.isDirect !== true || waiter.query.min > 1 || this.#awake.has(waiter))
+    const { queues, isDefining, waitQueue } = this.#context;
+    if (waitQueue.count === 0 || isDefining || queues.mayHoldBack(space, bytes)) return undefined;
+    const waiter = waitQueue.firstFor(space, bytes);
+    if (!(waiter instanceof WaitingTake) || !waiter.isDirect || waiter.query.min > 1 || waiter.isDue)
       return undefined;
     // A later tuple of the entry may be the better one.
     const { order, template } = waiter.query;
@@ -485,22 +356,10 @@ export class Takes {
     });
   }
 
-  /** Whether a waiting take would get a tuple when it is unlocked. */
-  isWanted(row: Row): boolean {
-    const { tuples } = this.#context.state;
-    if (!this.isWaiting || !tuples.rows.isReady(row)) return false;
-    const bytes = tuples.bytesOf(row);
-    const offsets = this.#offsets.scan(bytes);
-    return (
-      this.#line.first(tuples.rows.space(row), bytes, offsets, ({ query }) => query.min <= 1) !==
-      undefined
-    );
-  }
-
   /**
    * E2: finishes the hand-over to a take that `reserveForWrite` returned. `outcome` is undefined if the write had no effect.
    */
-  settleHandOver(waiter: Waiter, outcome: OperationOutcome | undefined): void {
+  settleHandOver(waiter: WaitingTake, outcome: OperationOutcome | undefined): void {
     if (outcome === undefined) this.#searchAgain(waiter);
     else this.#end(waiter, outcome);
   }
@@ -508,11 +367,13 @@ export class Takes {
   /** Checks all takes while no entry is in flight. For tests. */
   verify(): void {
     const counts = { waiting: 0, paused: 0, offered: 0, logged: 0, confirming: 0, gone: 0 };
-    for (const { state } of this.#all) counts[state] += 1;
+    for (const { state, lane } of this.#all) {
+      counts[state] += 1;
+      assert((state === 'waiting') === (lane !== undefined), 'a waiting take must be in the queue');
+    }
     assert(counts.logged === 0, 'a take must learn the outcome of its entry');
     assert(counts.gone === 0, 'a take that has ended must be forgotten');
     assert(counts.offered === this.offers, 'each offer must lapse');
-    assert(counts.waiting === this.#line.count, 'the line must contain the waiting takes');
     assert(
       this.#writes.every((count) => count === 0),
       'an applied write must not count as in flight',
@@ -521,14 +382,17 @@ export class Takes {
 
   // The steps of one take.
 
-  /** T11: a take waits only for the holds that were there before it. Otherwise overlapping holds could starve it. */
-  #finderFor({ serial }: Waiter): Finder {
-    if (this.#context.holds.count === 0) return this.#finder;
-    return new Finder(this.#context, (hold) => hold.serial < serial);
+  #finderFor(waiter: WaitingTake): Finder {
+    const { reservations, state } = this.#context;
+    if (!reservations.hasScopes && !state.definitions.hasStrict(waiter.space)) return this.#finder;
+    // In the queue, it is behind whichever waiter the queue would choose instead.
+    const isBehind = (other: Waiter): boolean =>
+      waiter.lane === undefined ? isBefore(other, waiter) : other.lane !== waiter.lane;
+    return new Finder(this.#context, { isAhead: aheadOf(waiter), isBehind });
   }
 
-  /** W1: gives the take its unlocked matches. If there are not enough, it waits in line. */
-  #match(waiter: Waiter): void {
+  /** W1: gives the take its unlocked matches. If there are not enough, it joins the wait queue. */
+  #match(waiter: WaitingTake): void {
     if (waiter.isCancelled) this.#sayNothing(waiter);
     // While it searches, the take gets no tuples.
     else if (waiter.search === undefined) {
@@ -538,7 +402,7 @@ export class Takes {
     }
   }
 
-  #serve(waiter: Waiter, found: Found): void {
+  #serve(waiter: WaitingTake, found: Found): void {
     const { query } = waiter;
     if (found.isEnough && found.tuples.length < query.min) {
       this.#end(waiter, minTooLarge(query.min, found.tuples.length));
@@ -551,7 +415,7 @@ export class Takes {
       if (later?.length === 0) {
         this.#enter(waiter, 'paused');
         waiter.heldUntilMs = this.#context.nowMs + laterStagesMs;
-        this.#held.add(waiter);
+        this.#context.parked.parkUntil(waiter.heldUntilMs, () => this.#continue(waiter));
         this.#pass(waiter);
         return;
       }
@@ -560,9 +424,11 @@ export class Takes {
       return;
     }
     this.#enter(waiter, 'waiting');
-    waiter.lacking = waiter.query.min - found.tuples.length;
+    const { lane } = waiter;
+    if (lane?.head === waiter) lane.lacking = query.min - found.tuples.length;
     // A queue that is still being built may have the most urgent job.
-    if (!found.isPending && !this.#awaitsHold(waiter, found.hidden)) this.#pass(waiter);
+    if (found.isPending) this.#awaitQueues(waiter);
+    else if (!this.#awaitsHold(waiter, found.hidden)) this.#pass(waiter);
     this.#sayEmpty(waiter, found);
   }
 
@@ -570,16 +436,27 @@ export class Takes {
    * C6: delays PASS while a read holds a match, because that match may be the best one. Otherwise a concurrent count
    * could make takes ignore priorities. Returns whether the take waits.
    */
-  #awaitsHold(waiter: Waiter, hidden: TupleId | 0): boolean {
-    const { state, holds, blocked } = this.#context;
+  #awaitsHold(waiter: WaitingTake, hidden: TupleId | 0): boolean {
+    const { state, reservations, parked } = this.#context;
     if (hidden === 0 || waiter.isDirect || waiter.hasPassed) return false;
-    const hold = holds.onTuple(state.tuples.rowOf(hidden), ({ serial }) => serial < waiter.serial);
-    if (hold !== undefined) blocked.wait(hold, Number.POSITIVE_INFINITY, () => this.#wake(waiter));
+    const hold = reservations.onTuple(state.tuples.rowOf(hidden), aheadOf(waiter));
+    if (hold !== undefined) parked.park(hold, () => this.#wake(waiter));
     return hold !== undefined;
   }
 
+  /** The wait queue serves it when it can get a job. But it also owes its router PASS, EMPTY or NOTHING. */
+  #awaitQueues(waiter: WaitingTake): void {
+    const owesAnswer = waiter.isWaitEnded || !(waiter.isDirect || waiter.hasPassed);
+    if (waiter.isDue || !owesAnswer) return;
+    waiter.isDue = true;
+    this.#context.parked.park(queuesOfSpace(waiter.space), () => {
+      waiter.isDue = false;
+      this.#wake(waiter);
+    });
+  }
+
   /** Searches in slices. Meanwhile, later takes can get tuples that this one matches. */
-  #search(waiter: Waiter): void {
+  #search(waiter: WaitingTake): void {
     const { query } = waiter;
     const { queues, searches } = this.#context;
     const openings = queues.openingsFor(query.space, query.template);
@@ -597,12 +474,13 @@ export class Takes {
       // The search may have stopped at locked matches, so repeat it when one is released.
       if (found.hidden !== 0) this.#block(waiter, found.hidden);
       // The search has not noticed the jobs whose turn has come meanwhile.
-      if (queues.openingsFor(query.space, query.template) !== openings) this.#awake.add(waiter);
+      if (queues.openingsFor(query.space, query.template) !== openings)
+        this.#context.parked.defer(() => this.#wake(waiter));
     });
   }
 
   /** W1: hands the tuples over to a direct take, or offers them to any other. */
-  #give(waiter: Waiter, tuples: readonly TupleId[], isNewest = false): void {
+  #give(waiter: WaitingTake, tuples: readonly TupleId[], isNewest = false): void {
     if (waiter.isDirect) {
       this.#hand(waiter, tuples);
       return;
@@ -618,7 +496,6 @@ export class Takes {
     this.#offerCount += 1;
     waiter.offer = this.#offerCount;
     waiter.offeredMs = Math.floor(this.#context.nowMs);
-    this.#offers.push({ waiter, offer: waiter.offer, beganMs: this.#context.nowMs });
     const { session, sequence, lowWatermark } = waiter.operation;
     const operation = { kind: 'session', session, sequence, lowWatermark } as const;
     this.#answer(waiter, {
@@ -631,14 +508,14 @@ export class Takes {
   }
 
   /** C6: tells the router once that it need not wait for an offer. */
-  #pass(waiter: Waiter): void {
+  #pass(waiter: WaitingTake): void {
     if (waiter.isDirect || waiter.hasPassed) return;
     waiter.hasPassed = true;
     this.#answer(waiter, { kind: 'pass', isByAge: isByAge(this.#context, waiter.query) });
   }
 
   /** E1: logs the hand-over. */
-  #hand(waiter: Waiter, tuples: readonly TupleId[]): void {
+  #hand(waiter: WaitingTake, tuples: readonly TupleId[]): void {
     const { operation, query } = waiter;
     this.#enter(waiter, 'logged', tuples);
     const command: Command = { kind: 'hand', operation, tuples, claim: query.claim };
@@ -650,39 +527,41 @@ export class Takes {
   }
 
   /** Ends the take's offer. It gets no tuples until it registers again. */
-  #pause(waiter: Waiter): void {
+  #pause(waiter: WaitingTake): void {
     this.#enter(waiter, 'paused');
     waiter.offer = 0;
   }
 
   /** C1: the accepted tuple was gone. */
-  #miss(waiter: Waiter): void {
+  #miss(waiter: WaitingTake): void {
     const { offer } = waiter;
     if (waiter.isCancelled) this.#enter(waiter, 'gone');
     else this.#pause(waiter);
     this.#answer(waiter, { kind: 'miss', offerEpoch: this.#context.epoch, offer });
   }
 
-  /** The tuple of a direct take was gone. Takes before it in line get new tuples first. */
-  #searchAgain(waiter: Waiter): void {
+  /** The tuple of a direct take was gone. The waiters before it get new tuples first. */
+  #searchAgain(waiter: WaitingTake): void {
     this.#enter(waiter, 'paused');
-    this.#context.awake.push(() => {
-      if (waiter.state === 'paused') this.#match(waiter);
-    });
+    this.#context.parked.defer(() => this.#continue(waiter));
+  }
+
+  #continue(waiter: WaitingTake): void {
+    if (waiter.state === 'paused') this.#match(waiter);
   }
 
   /**
    * W2: reports "no match" once, and only after the wait has ended, because an earlier answer would miss later writes.
    * If a match is merely locked, waits for its release instead.
    */
-  #sayEmpty(waiter: Waiter, found: Found): void {
+  #sayEmpty(waiter: WaitingTake, found: Found): void {
     if (!waiter.isWaitEnded || waiter.isTold || found.isPending) return;
-    const { state, blocked } = this.#context;
+    const { state } = this.#context;
     // T4: a match may belong to a transaction that has already committed.
     const intents = state.intents.changersOf(waiter.query.space, waiter.query.template);
     if (found.hidden !== 0) this.#block(waiter, found.hidden);
     else if (intents.length > 0)
-      blocked.afterIntents(intents, Number.POSITIVE_INFINITY, () => this.#wake(waiter));
+      awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, () => this.#wake(waiter));
     else if (this.#awaitsReceipt(waiter)) return;
     else if (waiter.isDirect) this.#sayNothing(waiter);
     else {
@@ -692,63 +571,60 @@ export class Takes {
   }
 
   /** Lets a take without a wait look again after a receipt. Returns false if there is none to wait for. */
-  #awaitsReceipt(waiter: Waiter): boolean {
-    if (!waiter.hasQueue || !waiter.hadNoWait) return false;
+  #awaitsReceipt(waiter: WaitingTake): boolean {
+    if (!waiter.hadNoWait) return false;
     const { query, operation, arrivalMs } = waiter;
     return this.#finder.awaitReceipt(query, arrivalMs, operation.session, () => this.#wake(waiter));
   }
 
-  #wake(waiter: Waiter): void {
-    if (waiter.state === 'waiting') this.#awake.add(waiter);
+  #wake(waiter: WaitingTake): void {
+    // A search costs something even if it finds no tuple to compare.
+    matching.bytes += rowBytes;
+    if (waiter.state === 'waiting') this.#match(waiter);
   }
 
   /** W2: the take's only matches are locked. It searches again when this one is released. */
-  #block(waiter: Waiter, tuple: TupleId): void {
-    this.#context.locks.block(tuple, () => this.#wake(waiter));
+  #block(waiter: WaitingTake, tuple: TupleId): void {
+    this.#context.parked.park(tuple, () => this.#wake(waiter));
   }
 
   /**
    * Answers NOTHING once a quorum has confirmed the leadership (L2). Until then the take can get no tuple, and a resent
    * copy gets the same answer.
    */
-  #sayNothing(waiter: Waiter): void {
+  #sayNothing(waiter: WaitingTake): void {
     this.#enter(waiter, 'confirming');
     this.#context.ports.confirm(() => {
       if (waiter.state === 'confirming') this.#end(waiter, { kind: 'nothing' });
     });
   }
 
-  #end(waiter: Waiter, answer: Answer): void {
+  #end(waiter: WaitingTake, answer: Answer): void {
     this.#enter(waiter, 'gone');
     this.#answer(waiter, answer);
   }
 
   /** Removes a take that no caller waits for, at once or when its entry in flight is applied. */
-  #drop(waiter: Waiter): void {
+  #drop(waiter: WaitingTake): void {
     if (waiter.state === 'logged') waiter.isCancelled = true;
     else this.#enter(waiter, 'gone');
   }
 
   /**
    * The only place that changes the state of a take. Ends what does not belong to the new state: its
-   * search, its place in line, and its locks. `tuples` are those of its offer or its entry.
+   * search, its place in the wait queue, and its locks. `tuples` are those of its offer or its entry.
    */
-  #enter(waiter: Waiter, state: WaiterState, tuples: readonly TupleId[] = noTuples): void {
-    const { locks, searches, charges } = this.#context;
+  #enter(waiter: WaitingTake, state: WaiterState, tuples: readonly TupleId[] = noTuples): void {
+    const { locks, searches, charges, waitQueue } = this.#context;
     assert(nextStates[waiter.state].includes(state), 'a take cannot enter this state now');
     if (waiter.search !== undefined) searches.drop(waiter.search);
     waiter.search = undefined;
-    this.#held.delete(waiter);
-    if (state !== 'waiting') {
-      this.#line.remove(waiter);
-      this.#awake.delete(waiter);
-      this.#leaveQueue(waiter);
-    } else {
-      if (waiter.place === undefined) this.#line.add(waiter);
-      this.#joinQueue(waiter);
-    }
-    if (state === 'offered' || state === 'logged') locks.take(waiter, tuples);
-    else locks.leave(waiter, waiter.tuples);
+    if (state !== 'waiting') waitQueue.remove(waiter);
+    else if (waiter.lane === undefined) waitQueue.add(waiter, laneKeyOf(waiter.query));
+    if (waiter.state === 'offered') this.#endOffer(waiter);
+    else if (waiter.state === 'logged') locks.leave(waiter, waiter.tuples);
+    if (state === 'offered') this.#beginOffer(waiter, tuples);
+    else if (state === 'logged') locks.take(waiter, tuples);
     if (state === 'gone') {
       this.#all.remove(waiter);
       charges.release(waiter);
@@ -757,28 +633,41 @@ export class Takes {
     waiter.state = state;
   }
 
-  #joinQueue(waiter: Waiter): void {
-    const plan = waiter.hasQueue
-      ? undefined
-      : this.#context.queues.plan(waiter.query.space, waiter.query.template);
-    if (plan === undefined) return;
-    waiter.hasQueue = true;
-    waiter.queue = plan.queues.length === 1 ? plan.queues[0] : undefined;
-    this.#byQueue.set(
-      waiter.queue,
-      (this.#byQueue.get(waiter.queue) ?? new Set<Waiter>()).add(waiter),
-    );
+  /** W3. */
+  #beginOffer(waiter: WaitingTake, tuples: readonly TupleId[]): void {
+    const { reservations, nowMs } = this.#context;
+    this.#openOffers += 1;
+    waiter.reservation = reservations.add({
+      space: waiter.space,
+      age: 0,
+      scope: noScope,
+      taken: tuples,
+      endMs: nowMs + Math.max(offerLapseMs, 2 * this.#acceptMs),
+      // Keep the tuples: a late acceptance can still get them if they are free.
+      onEnd: () => this.#enter(waiter, 'paused', tuples),
+    });
   }
 
-  #leaveQueue(waiter: Waiter): void {
-    if (!waiter.hasQueue) return;
-    const waiters = this.#byQueue.get(waiter.queue);
-    waiters?.delete(waiter);
-    if (waiters?.size === 0) this.#byQueue.delete(waiter.queue);
-    waiter.hasQueue = false;
+  #endOffer(waiter: WaitingTake): void {
+    const reservation = present(waiter.reservation, 'an offer must have a reservation');
+    this.#openOffers -= 1;
+    waiter.reservation = undefined;
+    reservation.onEnd = undefined;
+    this.#context.reservations.end(reservation);
   }
 
   #answer({ router, call }: { router: RouterId; call: CallId }, answer: Answer): void {
     this.#context.answer(router, call, answer);
   }
+}
+
+/** T11: a take waits only for the reads that were reserved before it. Otherwise overlapping ones could starve it. */
+function aheadOf({ serial }: WaitingTake): IsAhead {
+  return (reservation) => reservation.waiter !== undefined || reservation.serial < serial;
+}
+
+function laneKeyOf({ space, min, claim, template }: Query): string | undefined {
+  const { bytes, start, end } = template;
+  if (end - start > sharedTemplateBytesMax) return undefined;
+  return `${space} ${min} ${claim?.canEnd} ${toByteString(bytes.subarray(start, end))}`;
 }

@@ -91,7 +91,7 @@ export class WaitingTake extends WaitingCall implements Waiter {
   readonly isDirect: boolean;
   /** Whether its wait had already ended when it arrived. */
   readonly hadNoWait: boolean;
-  /** Whether it is about to search again. */
+  /** Whether it will search again when the queues of its space are built. */
   isDue = false;
   /** C6: whether PASS was sent. */
   hasPassed = false;

@@ -2,10 +2,11 @@
 import type { WriteChange } from '../../../schema/gen/coordination.ts';
 import type { HandOver, NewTuple } from '../../../schema/gen/log.ts';
 import { footprintOfWrites } from '../../partition/transactions/commit.ts';
+import { aheadOf } from '../wait-queue/reservations.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { ageOfNow, type Changes, type SentChange } from './changes.ts';
 import type { Takes } from './takes.ts';
-import type { Waiter } from './waiter.ts';
+import type { WaitingTake } from './waiter.ts';
 
 export class Writes {
   readonly #context: LeaderContext;
@@ -22,18 +23,19 @@ export class Writes {
    * T11: logs the write, but first waits for any older transaction that holds a read which the write would invalidate.
    */
   write(sent: SentChange, change: WriteChange): void {
-    const { state, holds, blocked } = this.#context;
+    const { state, reservations, parked } = this.#context;
     const { age = ageOfNow(this.#context) } = sent;
     const hold =
-      holds.count > 0 && holds.against(footprintOfWrites(state, change.space, change.tuples), age);
-    if (hold) blocked.wait(hold, age, () => this.#changes.retry({ ...sent, age }));
+      reservations.hasScopes &&
+      reservations.against(footprintOfWrites(state, change.space, change.tuples), aheadOf({ age }));
+    if (hold) parked.park(hold, () => this.#changes.retry({ ...sent, age }), { age });
     else this.#log(sent, change);
   }
 
   /** E2: the entry also hands over the tuples that waiting takes get. */
   #log(sent: SentChange, { space, tuples }: WriteChange): void {
     const { operation } = sent.message;
-    const waiters: Waiter[] = [];
+    const waiters: WaitingTake[] = [];
     const handOvers: HandOver[] = [];
     const left: NewTuple[] = [];
     for (const [at, tuple] of tuples.entries()) {

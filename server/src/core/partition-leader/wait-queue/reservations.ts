@@ -25,6 +25,7 @@ export interface Scope {
 export interface WokenWaiter extends Ranked {
   /** Whether its transaction has run here since. Until then, it may need the worker of a later job. */
   readonly hasArrived: boolean;
+  readonly takes: boolean;
   /** Whether it is an increment, which only needs an amount. */
   readonly isCounted: boolean;
   /** Whether it could still use a tuple with these contents. */

@@ -16,6 +16,8 @@ import { rankOfPlace, type WaitingTransactions } from './waiting-transactions.ts
 
 /** How often the pause before a repeated WAKE doubles. */
 const doublingsMax = 3;
+/** If a transaction has used the place of a job whose wait then does not end in this many ms, the job enters again. */
+const endMsMax = 5_000;
 
 /** A wake-up that the partition of its job has not confirmed. */
 interface Unconfirmed {
@@ -33,6 +35,8 @@ export class JobWaiters implements Alarm {
   readonly #changed = new Fifo<readonly [TupleId, SpaceId]>();
   readonly #unconfirmed = new Map<TransactionWaiter, Unconfirmed>();
   #unsent: Unconfirmed[] = [];
+  /** The jobs that have left the queue before the log has said so, each with the monotonic time to look at it again. */
+  readonly #left = new Fifo<readonly [ClaimKey, number]>();
   /** Where the tuples of each space are, as far as this partition knows. A split or a merge ends the leadership. */
   readonly #layouts = new Map<SpaceId, Layout>();
 
@@ -47,19 +51,24 @@ export class JobWaiters implements Alarm {
     waits.onChanged = (job, space) => this.#changed.push([job, space]);
   }
 
-  /** Whether some waits are not in the queue yet. */
+  /** Whether some waits from before this leadership are not in the queue yet. */
   get isLoading(): boolean {
+    return this.#inherited.length > 0;
+  }
+
+  /** Whether `resume` has work for the next turn. */
+  get hasSlices(): boolean {
     return this.#inherited.length + this.#changed.size > 0;
   }
 
   get needsTicks(): boolean {
-    return this.#unconfirmed.size > 0;
+    return this.#unconfirmed.size + this.#left.size > 0;
   }
 
   /** Follows the log, for about this much comparing. */
   resume(bytesMax: number): void {
     const { waits } = this.#context.state;
-    for (const end = matching.bytes + bytesMax; this.isLoading && matching.bytes < end; ) {
+    for (const end = matching.bytes + bytesMax; this.hasSlices && matching.bytes < end; ) {
       matching.bytes += lookupBytes;
       const [job, space] = this.#changed.shift() ?? [];
       const wait = job === undefined ? this.#inherited.pop() : waits.ofJob(job);
@@ -72,7 +81,7 @@ export class JobWaiters implements Alarm {
   #enter(wait: WaitRequest, isInherited: boolean): void {
     const { job, space, need, kept, priority, sinceMs, fairKey, group, runMs } = wait;
     const { serial, priority: urgency } = rankOfPlace({ owner: job.tuple, isJob: true, priority, sinceMs });
-    const waiter = this.#waiters.enter({
+    const waiter = this.#waiters.create({
       space,
       owner: job.tuple,
       job,
@@ -80,24 +89,21 @@ export class JobWaiters implements Alarm {
       sinceMs,
       serial,
       need,
-      kept,
       isSpread: this.#isSpread(wait),
-      fairKey,
       group,
       runMs,
-      reads: this.#readsOf(wait, isInherited),
       alarm: this,
     });
+    this.#waiters.enter(waiter, { kept, fairKey, reads: this.#readsOf(wait, isInherited) });
     // Its search would fail, and with it the job.
     if (need !== undefined && this.#contradictsFields(waiter)) this.#waiters.wake(waiter);
   }
 
-  /** Undefined if a read may be lost: a new leader does not know it, and a merge can have brought its tuples here. */
+  /** Undefined if a read may be lost: a merge can have brought its tuples here. */
   #readsOf({ reads = [], layout = 0 }: WaitRequest, isInherited: boolean): ReadId[] | undefined {
-    const { partition, leadership, state } = this.#context;
+    const { partition, state } = this.#context;
     if (reads.length > 0 && (isInherited || layout < state.family.layout)) return undefined;
-    const own = reads.filter((read) => read.partition === partition);
-    return own.every((read) => read.leadership === leadership) ? own : undefined;
+    return reads.filter((read) => read.partition === partition);
   }
 
   #contradictsFields(waiter: TransactionWaiter): boolean {
@@ -128,19 +134,26 @@ export class JobWaiters implements Alarm {
   }
 
   stop(waiter: TransactionWaiter): void {
+    const { state, nowMs } = this.#context;
     this.#unconfirmed.delete(waiter);
+    if (waiter.job && state.waits.get(waiter.job)) this.#left.push([waiter.job, nowMs + endMsMax]);
   }
 
   confirmed({ jobs }: Woken): void {
     for (const job of jobs) {
       const space = this.#context.state.waits.get(job)?.space;
       const waiter = space && this.#waiters.get(space, job.tuple);
-      if (waiter && this.#unconfirmed.get(waiter)?.job.revision === job.revision) this.stop(waiter);
+      if (waiter && this.#unconfirmed.get(waiter)?.job.revision === job.revision) this.#unconfirmed.delete(waiter);
     }
   }
 
   tick(): void {
-    const { nowMs } = this.#context;
+    const { nowMs, state } = this.#context;
+    for (let next = this.#left.first(); next && next[1] <= nowMs; next = this.#left.first()) {
+      this.#left.shift();
+      const wait = state.waits.get(next[0]);
+      if (wait !== undefined) this.#changed.push([wait.job.tuple, wait.space]);
+    }
     for (const wake of this.#unconfirmed.values())
       if (wake.sendings > 0 && wake.againAtMs <= nowMs) this.#unsent.push(wake);
   }

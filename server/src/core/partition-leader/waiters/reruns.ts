@@ -6,7 +6,7 @@ import { compareRanked } from '../search/ranked-list.ts';
 import type { TransactionWaiter } from './transaction-waiter.ts';
 
 /** The first of those that retry has this much time to commit before the others are woken, in ms. */
-const headStartMs = 200;
+export const headStartMs = 200;
 /** While a change only makes waiters run in vain, one of them is woken after each such time, in ms. */
 const trickleMs = 1_000;
 

@@ -87,6 +87,8 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   link: Link<Waiter> | undefined = undefined;
   reservation: Reservation | undefined = undefined;
   search: SlicedSearch | undefined = undefined;
+  /** Whether something else that its transaction has read has changed. */
+  isStale = false;
   isWoken = false;
   hasArrived = false;
   isGone = false;
@@ -166,10 +168,4 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
     if (template.memoryBytes <= keptTemplateBytesMax) this.#compiled = compiled;
     return compiled;
   }
-}
-
-/** Whether two needs ask for the same, also if the definition has changed between them. */
-export function isSameNeed(one: Need | undefined, other: Need | undefined): boolean {
-  if (one === undefined || other === undefined) return false;
-  return one.template === other.template && one.takes === other.takes;
 }

@@ -3,6 +3,7 @@ import type { Template } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Effect, FairKey, Need, Place, ReadId } from '../../../schema/gen/log.ts';
+import { isSameNeed } from '../../partition/jobs/wait-table.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { isBefore, type Ranked } from '../search/ranked-list.ts';
@@ -14,15 +15,14 @@ import { amountOf, matches, plus } from './needs.ts';
 import type { PendingAmounts } from './pending-amounts.ts';
 import { Reruns } from './reruns.ts';
 import {
-  isSameNeed,
   ownerOf,
   TransactionWaiter,
   type WaiterOptions,
 } from './transaction-waiter.ts';
 import { amountReserved, Turns } from './turns.ts';
 
-/** A wait that begins. */
-export interface Entering extends WaiterOptions {
+/** What a waiter needs only when it enters. */
+interface Entering {
   readonly kept: readonly Need[] | undefined;
   readonly fairKey: FairKey | undefined;
   /** Its reads in this partition. Undefined if they are lost, so that it must run again. */
@@ -73,13 +73,17 @@ export class WaitingTransactions {
 
   // Waits
 
+  /** Pass the result to `enter`. */
+  create(options: WaiterOptions): TransactionWaiter {
+    const last = options.job === undefined ? this.#byOwner.get(options.owner) : undefined;
+    const kept = last === undefined ? options : { ...options, serial: last.serial };
+    return new TransactionWaiter(kept, this.#turns, this.#context.nowMs);
+  }
+
   /** Begins a wait. It replaces the last one of the same transaction, without a gap in which others could pass. */
-  enter(entering: Entering): TransactionWaiter {
-    const { nowMs } = this.#context;
-    const last = this.#byOwner.get(entering.owner);
-    const isInVain = isSameNeed(last?.need, entering.need);
-    const serial = (entering.group === undefined && last?.serial) || entering.serial;
-    const waiter = new TransactionWaiter({ ...entering, serial }, this.#turns, nowMs);
+  enter(waiter: TransactionWaiter, entering: Entering): void {
+    const last = this.#byOwner.get(waiter.owner);
+    const isInVain = isSameNeed(last?.need, waiter.need);
     if (entering.fairKey !== undefined) {
       const thing = waiter.need ? nameOfFixedValues(waiter.query.template) : '';
       waiter.share = this.#shares.join(`${waiter.space} ${thing}`, entering.fairKey);
@@ -95,7 +99,6 @@ export class WaitingTransactions {
     this.#byOwner.set(waiter.owner, waiter);
     this.#turns.enqueue(waiter);
     this.#watch(waiter, entering.reads);
-    return waiter;
   }
 
   /**
@@ -116,16 +119,28 @@ export class WaitingTransactions {
   }
 
   #watch(waiter: TransactionWaiter, reads: readonly ReadId[] | undefined): void {
-    const { openReads } = this.#context;
-    const changed = (cause: TupleId | 0): void =>
+    const { openReads, leadership } = this.#context;
+    const changed = (cause: TupleId | 0): void => {
+      waiter.isStale = true;
       this.#reruns.add(waiter, cause, this.#context.nowMs);
-    if (reads === undefined) this.#turns.wake(waiter);
+    };
+    const isLost = reads?.some((read) => read.leadership !== leadership);
+    if (reads === undefined || isLost) this.#turns.wake(waiter);
     else if (reads.length > 0) waiter.unwatch = openReads.watch(waiter.space, reads, changed);
   }
 
   /** Treats a waiter as woken, because another partition has done that or its time is over. */
   wake(waiter: TransactionWaiter): void {
     this.#turns.wake(waiter);
+  }
+
+  /** Call it when a woken transaction has got its tuples elsewhere, or now lacks something else. */
+  movedOn(space: SpaceId, place: Place): void {
+    const waiter = this.get(space, ownerOf(place));
+    // A late message must not end the next wait.
+    if (!waiter?.isWoken && !waiter?.hasArrived) return;
+    this.#turns.served(waiter, () => false);
+    this.leave(waiter);
   }
 
   leave(waiter: TransactionWaiter | undefined): void {

@@ -20,6 +20,17 @@ export function allNeeds({ need, kept = [] }: Pick<WaitRequest, 'need' | 'kept'>
   return need === undefined ? kept : [need, ...kept];
 }
 
+/** Whether two needs ask for the same, also if the definition has changed between them. */
+export function isSameNeed(one: Need | undefined, other: Need | undefined): boolean {
+  if (one === undefined || other === undefined) return false;
+  return one.template === other.template && one.takes === other.takes;
+}
+
+/** The size of their templates, in bytes. */
+export function bytesOfNeeds(wait: Pick<WaitRequest, 'need' | 'kept'>): number {
+  return allNeeds(wait).reduce((sum, { template }) => sum + template.length, 0);
+}
+
 /** The jobs of all partitions that wait for tuples of this one. Its leader enters them in its wait queue. */
 export class WaitTable {
   /** For the leader. Called when a job has got another wait here, or has lost its wait. */

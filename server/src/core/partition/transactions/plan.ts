@@ -226,7 +226,7 @@ export class Plan {
       return undefined;
     }
     const { steps, ending } = state.jobs.of(row);
-    if (steps.some(({ name, isOpen }) => name === step.name && !isOpen))
+    if (!isWait && steps.some(({ name, isOpen }) => name === step.name && !isOpen))
       return veto(rejected('step-stored', step.name));
     draft.step = step;
     const [size, all] = [state.tuples.rows.size(row), withStep(steps, step)];

@@ -27,10 +27,10 @@ import type {
   WriteRequest,
 } from '../request.ts';
 import type { RoutedSpace, SpaceDirectory } from '../routing.ts';
+import { rootOf } from '../../../core/cluster/lineage.ts';
+import { isWatched, partitionsOf, targetsOf } from '../transactions/places.ts';
 import { type ChangePlan, type PartOutcome, plannedCall } from './change-call.ts';
 import { writeCall } from './write-call.ts';
-
-const noPartitions: readonly PartitionId[] = [];
 
 type ChangeRequest = CancelRequest | RenewRequest | SettleRequest;
 
@@ -100,42 +100,24 @@ function settle(request: SettleRequest, space: RoutedSpace): ChangePlan | Failur
   return planFor(space, [...partitions], { kind: 'settle', space: space.id, claims });
 }
 
+/** A1: a wait goes to the initial partitions, because these never merge. They forward it. */
 function waitOf(requested: RequestedWait, space: RoutedSpace): Settlement | Failure {
-  const { kind, name, timeoutMs, untilMs, template, count, isSpread } = requested;
-  if (requested.reads !== undefined) {
-    const reads = space.atHeirs(requested.reads);
-    const partitions = [...new Set(reads.map(({ partition }) => partition))];
-    const wait = {
-      kind,
-      name,
-      timeoutMs,
-      untilMs,
-      template: template && isSpread ? toByteString(template) : '',
-      count,
-      partitions,
-      reads,
-      isSpread,
-      layout: space.layout,
-    };
-    return space.rejectionOfReads(reads, 'wait_for.checks') ?? wait;
-  }
-  const field = 'wait_for.template';
-  const target = template && space.target(template, field);
-  if (target && isFailure(target)) return target;
-  // A5: a split has overtaken the call. The job runs again, and repeats its wait.
-  if (target && count > 1 && target.partitions.length > 1)
-    return waitOf({ ...requested, isSpread: true, reads: [] }, space);
-  // The job keeps this object. With a spread, V8 would give each one a hidden class of 260 bytes.
-  return {
-    kind,
-    name,
-    timeoutMs,
-    untilMs,
-    template: template ? toByteString(template) : '',
-    count,
-    partitions: target?.partitions ?? noPartitions,
-    layout: target && space.layout,
-  };
+  const { kind, name, timeoutMs, untilMs, template, count, place, worker } = requested;
+  const need = place?.need ?? (template && { template: toByteString(template), count, takes: true });
+  const kept = place?.kept;
+  const targets = targetsOf(space, { need, kept }, place ? 'wait_for.place' : 'wait_for.template');
+  if (isFailure(targets)) return targets;
+  const reads = space.atHeirs(requested.reads ?? []).filter((read) => isWatched(read, place));
+  const asked = [...partitionsOf(targets), ...reads.map(({ partition }) => partition)];
+  const partitions = [...new Set(asked.map((each) => rootOf(space.lineage.splits, each)))];
+  const slotLists = targets.map((target) => space.slotsOf(target.template));
+  const isEverywhere = reads.length > 0 || slotLists.includes(undefined);
+  const slots = isEverywhere ? undefined : [...new Set(slotLists.flatMap((each) => each ?? []))];
+  const layout = reads.length > 0 ? space.layout : undefined;
+  return (
+    space.rejectionOfReads(reads, 'wait_for.checks') ??
+    { kind, name, timeoutMs, untilMs, need, kept, reads, partitions, slots, layout, worker }
+  );
 }
 
 /** The results that each change can have. */

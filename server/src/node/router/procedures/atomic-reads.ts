@@ -33,7 +33,7 @@ export function* getInOnePartition(own: OwnTransaction, request: GetRequest): Ca
  * change repeats the search, and a count is much smaller than the tuples. Call it only after a search has found too
  * few, because it would count a whole backlog.
  */
-export function* untilEnough(
+function* untilEnough(
   own: OwnTransaction,
   {
     template,

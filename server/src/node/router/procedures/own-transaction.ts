@@ -1,6 +1,6 @@
 /** A transaction that the router runs itself, so that a call means the same in several partitions as in one. */
 import type { CallId } from '../../../base/ids.ts';
-import type { ReadId } from '../../../schema/gen/log.ts';
+import type { Place, ReadId } from '../../../schema/gen/log.ts';
 import type { CallPorts } from '../call.ts';
 import {
   type Answer,
@@ -11,11 +11,14 @@ import {
   type SpaceRef,
 } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
+import { leave } from '../transactions/places.ts';
 import { endReads } from '../transactions/transaction-read.ts';
 
 export class OwnTransaction {
   /** By name, because the map can change between two steps. */
   readonly space: SpaceRef;
+  /** Set once it has waited for its turn. */
+  place: Place | undefined;
   readonly #ports: CallPorts;
   readonly #call: CallId;
   readonly #routed: RoutedSpace;
@@ -50,7 +53,7 @@ export class OwnTransaction {
   /** The present attempt, after these changes. */
   attempt(changes: readonly RequestedChange[] = []): RequestedTransaction {
     const [age, conflicts, procedure] = [this.#age, this.#conflicts, this.#call];
-    return { age, conflicts, procedure, changes, reads: [] };
+    return { age, conflicts, procedure, changes, reads: [], place: this.place };
   }
 
   /** T7: asks whether the reads are still valid. */
@@ -58,10 +61,15 @@ export class OwnTransaction {
     return commitOf(this.space, { ...this.attempt(), reads });
   }
 
-  /** T9: waits until the reads change, which is a conflict, or until the wait of the call ends. */
+  /** Waits until the reads change or the turn of its place has come, which is a conflict, or until the wait of the call ends. */
   watch(reads: readonly ReadId[]): CommitRequest {
     this.#conflicts = 0;
     return { ...this.validate(reads), waitMs: Math.max(1, this.waitMs) };
+  }
+
+  /** Gives up its place, if it has one. */
+  leave(): void {
+    if (this.place !== undefined) leave(this.#ports, this.#call, this.#routed, this.place);
   }
 
   /** Ends reads that are no longer needed. */

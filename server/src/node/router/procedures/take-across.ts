@@ -8,36 +8,39 @@ import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { handedInPart, isFailure } from '../failure.ts';
 import { type Calls, isConflict, perform } from '../kinds/procedure.ts';
 import type { Answer, TakeRequest } from '../request.ts';
-import { untilEnough } from './atomic-reads.ts';
 import { type OwnTransaction, readsOf } from './own-transaction.ts';
 
 /** A transaction chooses and holds the tuples. Then each partition hands its own over, as for any take. */
 export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
   const { template, max, min, order } = request;
-  const search = { space: own.space, template, max, min: 1, waitMs: 0, order, takes: true };
-  const wanted = { template, states: ['ready'], min } as const;
-  for (let isFirst = true; ; isFirst = false) {
-    const ended = isFirst ? undefined : yield* untilEnough(own, wanted);
-    if (ended !== undefined) return ended;
-    const isLast = own.waitMs === 0;
+  const search = { space: own.space, template, max, min, waitMs: 0, order, takes: true };
+  for (;;) {
+    // The last search must not pass over a match that an earlier waiter may still leave.
+    const willWait = own.waitMs > 0;
     const transaction = { ...own.attempt(), handsOver: true } as const;
-    const chosen = yield* perform({ kind: 'read', ...search, states: untakenStates, transaction });
+    const read = { kind: 'read', ...search, states: untakenStates, willWait, transaction } as const;
+    const chosen = yield* perform(read);
     if (chosen.kind !== 'found') {
       if (!isConflict(chosen)) return chosen;
+    } else if (chosen.place !== undefined) {
+      own.place = chosen.place;
+      const end = yield* perform(own.watch([]));
+      if (!isConflict(end)) return end;
+      continue;
     } else if (chosen.tuples.length >= min) {
       const answer = yield* handOver(own, request, chosen.tuples, readsOf(chosen));
-      if (answer !== undefined && !isConflict(answer)) return answer;
+      if (answer !== undefined && !isConflict(answer)) {
+        own.leave();
+        return answer;
+      }
     } else if (chosen.isCut) {
       own.forget(readsOf(chosen));
+      own.leave();
       const { reason, message } = minTooLarge(min, chosen.tuples.length);
       return { reason, message };
     } else {
-      const end = yield* perform(
-        isLast ? own.validate(readsOf(chosen)) : own.watch(readsOf(chosen)),
-      );
-      if (end.kind !== 'committed' && !isConflict(end)) return end;
-      if (!isLast) continue;
-      if (end.kind === 'committed') return { kind: 'nothing' };
+      const end = yield* perform(own.validate(readsOf(chosen)));
+      if (!isConflict(end)) return end.kind === 'committed' ? { kind: 'nothing' } : end;
     }
     own.conflict();
   }

@@ -1,4 +1,6 @@
 /** Sends a commit to its home, or confirms the reads of a transaction without changes (protocol T3, T7). */
+import { decodeValue, floatOf } from '@tuplet/proto';
+import { toByteString } from '../../../schema/fields.ts';
 import { present } from '../../../base/assert.ts';
 import type { PartitionId } from '../../../base/ids.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
@@ -20,7 +22,8 @@ import {
 } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
 import { partsOf } from './parts.ts';
-import { endReads } from './transaction-read.ts';
+import { isWatched, leave, nextPlace, partitionsOf, targetsOf } from './places.ts';
+import { endReads, endUnwatchedReads } from './transaction-read.ts';
 import { ValidateCall } from './validate-call.ts';
 
 interface Committing extends Changing {
@@ -29,25 +32,10 @@ interface Committing extends Changing {
 
 /** Creates the call for a commit, or returns why the request is invalid. */
 export function commitCall(committing: Committing, request: CommitRequest): Call | Failure {
-  const { ports, number, space } = committing;
-  const { transaction, waitMs, keepsHolds } = request;
-  const { age = ports.ageOfNow(), changes, reads } = transaction;
-  if (changes.length === 0) {
-    const isProcedure = transaction.procedure !== undefined;
-    const waits = waitMs > 0;
-    const asked = {
-      space: space.id,
-      age,
-      reads: space.atHeirs(reads),
-      waits,
-      isProcedure,
-      keepsHolds,
-      readOnlyUser: transaction.readOnlyUser,
-    };
-    return (
-      space.rejectionOfReads(reads, 'transaction.checks') ?? new ValidateCall(ports, number, asked)
-    );
-  }
+  const { ports } = committing;
+  const { transaction } = request;
+  const { age = ports.ageOfNow(), changes } = transaction;
+  if (changes.length === 0) return validateCall(committing, request, age);
   let last: PartOutcome | undefined;
   const answer = (_: number, first: Answer): void => conclude(committing, request, first, last);
   return plannedCall(
@@ -55,9 +43,37 @@ export function commitCall(committing: Committing, request: CommitRequest): Call
     (routed) => planOf(routed, transaction, age),
     ([outcome]) => {
       last = outcome;
-      return answerOf(present(outcome, 'a commit must have a part'), transaction);
+      return answerOf(committing, present(outcome, 'a commit must have a part'), transaction);
     },
   );
+}
+
+function validateCall(
+  { ports, number, space }: Committing,
+  { transaction, waitMs, keepsHolds }: CommitRequest,
+  age: number,
+): Call | Failure {
+  const { place, readOnlyUser } = transaction;
+  const waits = waitMs > 0;
+  const targets = place && waits ? targetsOf(space, place, 'transaction.place') : [];
+  const rejection = space.rejectionOfReads(transaction.reads, 'transaction.checks');
+  if (isFailure(targets) || rejection !== undefined) return rejection ?? (targets as Failure);
+  const all = space.atHeirs(transaction.reads);
+  if (waits) endUnwatchedReads(ports, number, space.id, { reads: all, place });
+  // Its wait is over.
+  else if (place !== undefined && all.length === 0) leave(ports, number, space, place);
+  const asked = {
+    space: space.id,
+    age,
+    reads: waits ? all.filter((read) => isWatched(read, place)) : all,
+    waits,
+    isProcedure: transaction.procedure !== undefined,
+    keepsHolds,
+    readOnlyUser,
+    place,
+    isSpread: (place && place.need.count > 1 && targets[0]?.partitions.length !== 1) || undefined,
+  };
+  return new ValidateCall(ports, number, asked, partitionsOf(targets));
 }
 
 /** Only the home gets the commit. It asks the other partitions. */
@@ -70,12 +86,13 @@ function planOf(
   if (isFailure(parts)) return parts;
   const { id, layout } = space;
   const { partition } = present(parts[0], 'a change must have a partition');
-  return [{ partition, change: { kind: 'commit', space: id, age, parts }, layout }];
+  return [{ partition, change: { kind: 'commit', space: id, age, parts, place: transaction.place }, layout }];
 }
 
 function answerOf(
+  { ports, number, space }: Committing,
   { part, outcome }: PartOutcome,
-  { changes, reads }: RequestedTransaction,
+  { changes, reads, place: last }: RequestedTransaction,
 ): Answer {
   if (isFailure(outcome)) return outcome;
   if (outcome.kind === 'committed') {
@@ -89,7 +106,15 @@ function answerOf(
     partition: part.partition,
     ...describeRejection(outcome.rejection),
   });
-  return position === undefined ? failure : { ...failure, field: fieldOf(position) };
+  if (position === undefined) return failure;
+  const change = changes[position];
+  const named = { ...failure, field: fieldOf(position) };
+  if (failure.reason !== 'MUST_WAIT' || change?.kind !== 'increment') return named;
+  const [nowMs = 0, isStrict, earlier = 0] = outcome.rejection.values.map(Number);
+  const amount = { field: change.field, delta: decodeValue(change.delta), earlier: floatOf(earlier) };
+  const template = toByteString(change.template);
+  const need = { template, count: 1, takes: false, amount, isStrict: isStrict === 1 || undefined };
+  return { ...named, place: nextPlace(ports, number, space, last, { need, nowMs }) };
 }
 
 /** Frees the reads of a commit that was decided, and answers. */
@@ -103,6 +128,11 @@ function conclude(
   const { reads } = request.transaction;
   const isDecided = last !== undefined && !isFailure(last.outcome);
   const isVeto = isDecided && isFailure(answer);
+  // The wait needs its reads, and runs the transaction again if they have changed.
+  if (isVeto && answer.reason === 'MUST_WAIT') {
+    ports.answer(number, answer);
+    return;
+  }
   // T6: only a stored veto may become CONFLICT. After TUPLE_BUSY, another copy of the request can still commit.
   if (isVeto && answer.reason !== 'CONFLICT') {
     confirmVeto(committing, request.transaction, answer);
@@ -135,7 +165,7 @@ function confirmVeto(
   const questions: { readonly request: Request; readonly field?: string }[] = [];
   const position = transaction.changes.findIndex(({ kind }) => kind === 'claim');
   const first = transaction.changes[position];
-  if (first?.kind === 'claim' && veto.field !== fieldOf(position))
+  if (first?.kind === 'claim' && !first.isWait && veto.field !== fieldOf(position))
     questions.push({
       request: { kind: 'watch-claim', space: ref, ...first.claim, waitMs: 0 },
       field: fieldOf(position),

@@ -110,6 +110,7 @@ function place(
         kind: 'claim',
         claim: change.claim,
         step: change.step,
+        isWait: change.isWait,
         holders: holders.length,
       } as const;
       return holders.map((partition) => ({ partition, action }));
@@ -122,7 +123,7 @@ function placeIncrement(
   change: Extract<RequestedChange, { readonly kind: 'increment' }>,
   path: string,
 ): readonly Placed[] | Failure {
-  const { field } = change;
+  const { field, willWait } = change;
   // Copy the template, because the partition may decide later.
   const target = space.target(change.template.slice(), `${path}.template`);
   if (isFailure(target)) return target;
@@ -140,7 +141,7 @@ function placeIncrement(
   return [
     {
       partition,
-      action: { kind: 'increment', template: target.template, field, delta: delta.slice() },
+      action: { kind: 'increment', template: target.template, field, delta: delta.slice(), willWait },
     },
   ];
 }

@@ -2,13 +2,15 @@
 import type { Template } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { CallId, PartitionId, Slot, SpaceId, TupleId } from '../../../base/ids.ts';
-import type { Counted, Found, Reading, RequestedPart } from '../../../schema/gen/coordination.ts';
-import type { PartChange, ReadId } from '../../../schema/gen/log.ts';
+import type { Counted, Found, Reading, RequestedPart, Shortage } from '../../../schema/gen/coordination.ts';
+import type { PartChange, Place, ReadId } from '../../../schema/gen/log.ts';
 import type { CallPorts } from '../call.ts';
 import { type Failure, isFailure } from '../failure.ts';
 import type { Answer, RequestedTransaction } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
+import { neededMax } from '../../../base/limits.ts';
 import { partsOf } from './parts.ts';
+import { isWatched, leave, nextPlace } from './places.ts';
 
 /** What a call reads. */
 interface Scope {
@@ -19,6 +21,8 @@ interface Scope {
   readonly isOnlyPartition?: boolean | undefined;
   /** Set if any matches will do: with this many, the other partitions do not matter. */
   readonly enough?: number | undefined;
+  /** Set if the transaction will wait unless `min` tuples match this encoded template. */
+  readonly awaited?: { readonly template: string; readonly min: number } | undefined;
 }
 
 export class TransactionRead {
@@ -28,6 +32,7 @@ export class TransactionRead {
   readonly #scope: Scope;
   /** The answers so far, with the tuples that each has found. */
   readonly #answers: { readonly read: ReadId; readonly tuples: readonly TupleId[] }[] = [];
+  readonly #shortages: Shortage[] = [];
 
   private constructor(
     space: RoutedSpace,
@@ -63,6 +68,8 @@ export class TransactionRead {
         handsOver,
         isOnlyPartition: scope.isOnlyPartition,
         readOnlyUser: transaction.readOnlyUser,
+        place: transaction.place,
+        willWait: scope.awaited !== undefined || undefined,
       },
       scope,
     );
@@ -95,18 +102,25 @@ export class TransactionRead {
   add(answer: Found | Counted): void {
     const tuples = answer.kind === 'found' ? answer.tuples.map(({ id }) => id) : [];
     if (answer.read !== undefined) this.#answers.push({ read: answer.read, tuples });
+    if (answer.kind === 'found' && answer.shortage) this.#shortages.push(answer.shortage);
   }
 
   /** Adds the check to the answer of the call, and frees the reads on which that does not depend. */
   finish(ports: CallPorts, call: CallId, answer: Answer): Answer {
-    const { takes, enough } = this.#scope;
+    const { takes, enough, awaited } = this.#scope;
     const final: Answer =
       answer.kind === 'nothing' ? { kind: 'found', tuples: [], delivery: undefined } : answer;
     const found = new Set(final.kind === 'found' ? final.tuples.map(({ id }) => id) : []);
     const all = this.#answers.map(({ read, tuples }) => ({
       ...read,
       taken: tuples.filter((id) => found.has(id)).length,
+      isNeed: awaited !== undefined || undefined,
     }));
+    const place = final.kind === 'found' ? this.#placeAfter(ports, call, final) : undefined;
+    if (place !== undefined) {
+      endReads(ports, call, this.#space.id, all);
+      return { kind: 'found', tuples: [], delivery: undefined, place };
+    }
     const hasCheck =
       final.kind === 'found' || final.kind === 'counted' || final.kind === 'aggregated';
     const isNeeded = ({ taken }: ReadId): boolean =>
@@ -118,10 +132,37 @@ export class TransactionRead {
       all.filter((read) => !isNeeded(read)),
     );
     if (!hasCheck) return final;
+    const { place: last } = this.#reading;
+    const unused = all.filter(({ taken }) => taken === 0).map(({ partition }) => partition);
+    if (found.size > 0 && last && last.need.template === awaited?.template)
+      leave(ports, call, this.#space, last, unused);
     return {
       ...final,
       reads: all.filter(isNeeded).map((read) => (takes ? read : { ...read, taken: 0 })),
     };
+  }
+
+  /** The place with which the transaction must wait. Undefined if it has enough, or must wait for a change. */
+  #placeAfter(
+    ports: CallPorts,
+    call: CallId,
+    { tuples, isCut }: Extract<Answer, { readonly kind: 'found' }>,
+  ): Place | undefined {
+    const { awaited, takes = false } = this.#scope;
+    const shortages = this.#shortages;
+    if (awaited === undefined || tuples.length >= awaited.min || isCut) return undefined;
+    if (shortages.length < this.#answers.length) return undefined;
+    const taken = shortages.reduce((sum, each) => sum + each.taken, 0);
+    const written = shortages.reduce((sum, each) => sum + each.written, 0);
+    const need = {
+      template: awaited.template,
+      count: Math.min(Math.max(1, awaited.min + taken - written), neededMax),
+      takes,
+      isStrict: shortages.some(({ isStrict }) => isStrict) || undefined,
+    };
+    const nowMs = Math.min(...shortages.map((each) => each.nowMs));
+    const lack = { need, nowMs, hasTaken: taken > 0 };
+    return nextPlace(ports, call, this.#space, this.#reading.place, lack);
   }
 }
 
@@ -136,4 +177,14 @@ export function endReads(
   for (const [partition, reads] of groupBy(all, (read) => read.partition))
     if (ports.epochOf(partition) !== undefined)
       ports.send(partition, { kind: 'end-reads', call, space, reads });
+}
+
+/** A transaction that waits must not keep what it has found. */
+export function endUnwatchedReads(
+  ports: CallPorts,
+  call: CallId,
+  space: SpaceId,
+  { reads = [], place }: { readonly reads?: readonly ReadId[] | undefined; readonly place?: Place | undefined },
+): void {
+  endReads(ports, call, space, reads.filter((read) => !isWatched(read, place)));
 }

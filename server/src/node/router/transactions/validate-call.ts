@@ -3,22 +3,34 @@ import type { CallId, PartitionId } from '../../../base/ids.ts';
 import type { FromLeader, ToLeader, Validate } from '../../../schema/gen/coordination.ts';
 import type { ReadId } from '../../../schema/gen/log.ts';
 import type { CallPorts } from '../call.ts';
+import { type Failure, isFailure } from '../failure.ts';
 import { SearchCall } from '../kinds/reading.ts';
 import type { Answer } from '../request.ts';
 
 const unchanged: Answer = { kind: 'committed' };
+const lastRun: Failure = {
+  reason: 'CONFLICT',
+  message: 'the wait is over; run the transaction once more',
+};
 
 /**
- * The commit of a transaction without changes (protocol T7, T9). Each read was valid from its answer until now, so all
- * of them were valid when the call began.
+ * The commit of a transaction without changes, or its wait (protocol T7, Q). Each read was valid from its answer until
+ * now, so all of them were valid when the call began.
  */
 export class ValidateCall extends SearchCall {
-  readonly query: Omit<Validate, 'kind' | 'call'>;
+  query: Omit<Validate, 'kind' | 'call'>;
   readonly #reads: ReadonlyMap<PartitionId, readonly ReadId[]>;
+  #runsAgain = false;
 
-  constructor(ports: CallPorts, number: CallId, asked: Omit<Validate, 'kind' | 'call'>) {
+  /** `awaited`: the partitions in which it waits for its turn. */
+  constructor(
+    ports: CallPorts,
+    number: CallId,
+    asked: Omit<Validate, 'kind' | 'call'>,
+    awaited: readonly PartitionId[],
+  ) {
     const reads = groupBy(asked.reads, ({ partition }) => partition);
-    super(ports, number, reads.keys());
+    super(ports, number, [...reads.keys(), ...awaited]);
     this.query = asked;
     this.#reads = reads;
   }
@@ -28,12 +40,31 @@ export class ValidateCall extends SearchCall {
     else if (!this.query.waits) this.end(unchanged);
   }
 
+  /** A match or a change that has come in time must win. */
   endWait(): void {
-    this.end(unchanged);
+    const { place, isProcedure } = this.query;
+    if (place !== undefined) this.end(lastRun);
+    // A procedure searches once more by itself.
+    else if (isProcedure) this.end(unchanged);
+    else {
+      this.query = { ...this.query, waits: false };
+      this.start();
+    }
   }
 
   cancel(): void {
     this.end({ kind: 'cancelled' });
+  }
+
+  protected override end(answer: Answer): void {
+    this.#runsAgain = this.query.place !== undefined && isFailure(answer) && answer.reason === 'CONFLICT';
+    super.end(answer);
+  }
+
+  protected override cancelIn(partition: PartitionId): void {
+    if (this.open.get(partition) === undefined) return;
+    const runsAgain = this.#runsAgain || undefined;
+    this.ports.send(partition, { kind: 'cancel-read', call: this.number, runsAgain });
   }
 
   protected override messageTo(partition: PartitionId, call: CallId): ToLeader {

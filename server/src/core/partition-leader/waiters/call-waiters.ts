@@ -1,0 +1,110 @@
+/** Lets transactions without a job wait in a call (protocol Q). It is answered with a conflict when they should run again. */
+import { type CallId, callKey, type RouterId } from '../../../base/ids.ts';
+import { agesPerMs } from '../../../base/limits.ts';
+import type { Answer, Validate } from '../../../schema/gen/coordination.ts';
+import { describeRejection, rejected } from '../../../schema/rejections.ts';
+import { rejectionOfMemory } from '../context/admission.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { chargeOf } from '../context/message-bytes.ts';
+import { headStartMs } from './reruns.ts';
+import { type Alarm, ownerOf, type TransactionWaiter } from './transaction-waiter.ts';
+import type { WaitingTransactions } from './waiting-transactions.ts';
+
+/** A woken transaction keeps its place for this long, in ms. Its reads are valid no longer either. */
+const rerunMsMax = 30_000;
+
+export const runAgain: Answer = { kind: 'rejected', ...describeRejection(rejected('conflict')) };
+
+interface Caller {
+  readonly from: RouterId;
+  readonly call: CallId;
+}
+
+export class CallWaiters implements Alarm {
+  readonly #context: LeaderContext;
+  readonly #waiters: WaitingTransactions;
+  /** The calls without an answer, by router and call. */
+  readonly #byCall = new Map<string, TransactionWaiter>();
+  readonly #callers = new Map<TransactionWaiter, Caller>();
+
+  constructor(context: LeaderContext, waiters: WaitingTransactions) {
+    this.#context = context;
+    this.#waiters = waiters;
+  }
+
+  enter(from: RouterId, message: Validate): void {
+    const { call, space, age, place, reads, isSpread = false } = message;
+    const { charges } = this.#context;
+    // Reads without room are polled instead.
+    const noRoom = place && rejectionOfMemory(this.#context, space, 'waits');
+    if (noRoom !== undefined) {
+      this.#context.answer(from, call, noRoom);
+      return;
+    }
+    const serial = this.#context.nextSerial();
+    const waiter = this.#waiters.create({
+      space,
+      // Fractions never collide with the owners of places.
+      owner: place === undefined ? serial + 0.5 : ownerOf({ ...place, isJob: false }),
+      job: undefined,
+      priority: 0,
+      sinceMs: place?.sinceMs ?? Math.floor(age / agesPerMs),
+      serial,
+      need: place?.need,
+      isSpread,
+      group: undefined,
+      runMs: 0,
+      alarm: this,
+    });
+    this.#byCall.set(callKey(from, call), waiter);
+    this.#callers.set(waiter, { from, call });
+    if (place !== undefined) charges.set(waiter, chargeOf(message, 'waits'));
+    this.#waiters.enter(waiter, { kept: place?.kept, fairKey: undefined, reads });
+  }
+
+  /** Whether a call still waits, and none of its reads has changed. */
+  isUnchanged(from: RouterId, call: CallId): boolean | undefined {
+    const waiter = this.#byCall.get(callKey(from, call));
+    return waiter && !waiter.isStale;
+  }
+
+  /** `runsAgain`: another partition has woken its transaction, or its time is over. */
+  cancel(from: RouterId, call: CallId, runsAgain = false): void {
+    const waiter = this.#byCall.get(callKey(from, call));
+    if (waiter === undefined) return;
+    this.#forgetCaller(waiter);
+    if (runsAgain) this.#waiters.wake(waiter);
+    else this.#waiters.leave(waiter);
+  }
+
+  dropRouter(router: RouterId): void {
+    for (const { from, call } of this.#callers.values()) if (from === router) this.cancel(from, call);
+  }
+
+  ring(waiter: TransactionWaiter): void {
+    const { parked, nowMs } = this.#context;
+    this.#answer(waiter);
+    // Without a place, its next run cannot be recognized.
+    const untilMs = nowMs + (waiter.need === undefined ? headStartMs : rerunMsMax);
+    parked.park(waiter, () => this.#waiters.leave(waiter), { untilMs });
+  }
+
+  stop(waiter: TransactionWaiter): void {
+    // A resent call has replaced it.
+    this.#answer(waiter);
+    this.#context.charges.release(waiter);
+    this.#context.parked.unpark(waiter);
+  }
+
+  #answer(waiter: TransactionWaiter): void {
+    const caller = this.#forgetCaller(waiter);
+    if (caller !== undefined) this.#context.answer(caller.from, caller.call, runAgain);
+  }
+
+  #forgetCaller(waiter: TransactionWaiter): Caller | undefined {
+    const caller = this.#callers.get(waiter);
+    this.#callers.delete(waiter);
+    if (caller !== undefined) this.#byCall.delete(callKey(caller.from, caller.call));
+    return caller;
+  }
+}
