@@ -192,7 +192,7 @@ async def test_a_plain_handler_waits_and_answers_a_failed_condition(space):
 
     await space.write_many([("order",), ("stock", 0)])
     async with space.worker(("order",), handle):
-        assert await space.read(("order",), states=["delayed"], wait=30)
+        assert await space.read(("order",), states=["waiting"], wait=30)
         await space.write(("seat", 7))
         answer = await space.take(("answer", ...), wait=30)
     assert answer == ("answer", 7, "CONDITION_FAILED", "stock", 0)

@@ -44,7 +44,7 @@ class Queries(ABC):
     """The reads that a space and a transaction have in common."""
 
     async def get(self, tag: Any, key: Any) -> Fields | None:
-        """Returns the tuple with a key, even if it is claimed, delayed or dead, or else None.
+        """Returns the tuple with a key, even if it is not ready, or else None.
 
         For a key of several fields, pass a list of their values.
         """

@@ -230,7 +230,7 @@ class Schedules:
     async def list(self) -> Sequence[Schedule]:
         """Returns all schedules."""
         template = ("tuplet/schedule", str, int, Any, str, list, Any)
-        states = ["ready", "handed", "claimed", "delayed"]
+        states = ["ready", "handed", "claimed", "delayed", "waiting"]
         page = await self._space.read_page(template, states=states)
         rows, newest = [*page.tuples], {}
         while page.cursor is not None:

@@ -118,8 +118,8 @@ class Space(Grid):
 
         Args:
             wait: return None if there is no match within this time. Default: no limit.
-            states: which tuples to search: `ready`, `claimed`, `delayed`, `dead` or `handed`.
-                Default: all but `handed`.
+            states: which tuples to search: `ready`, `claimed`, `delayed`, `waiting`, `dead` or
+                `handed`. Default: all but `handed`.
             order_by: the field to sort by: `2`, or `"3.team"` inside a dict. Ties go to the oldest
                 tuple. Default: the oldest, but `read` can return any match unless the template
                 fixes the tag and its key.

@@ -189,7 +189,7 @@ class Transaction(Queries):
 
     def _wait_for(self, template: Sequence[Any]) -> NoReturn:
         text = (
-            f"too few tuples are available for {template!r}: they are missing, claimed or delayed, "
+            f"too few tuples are available for {template!r}: they are missing or not ready, "
             "or the order or a limit of their definition holds them back"
         )
         missing = TupletError("TUPLE_MISSING", text)

@@ -44,7 +44,7 @@ _SCALARS = {
     str: "string_value",
     bytes: "bytes_value",
 }
-_STATES = ("ready", "handed", "claimed", "delayed", "dead")
+_STATES = ("ready", "handed", "claimed", "delayed", "waiting", "dead")
 
 
 def value_of(value: object) -> Any:

@@ -209,7 +209,7 @@ function stillWaits(template: unknown, waitMs: number): TupletError {
   const what =
     template === undefined
       ? 'nothing that it has read has changed'
-      : `too few tuples are available for ${outline(template)}: they are missing, claimed, delayed or waiting, or the order or a limit of their definition holds them back`;
+      : `too few tuples are available for ${outline(template)}: they are missing or not ready, or the order or a limit of their definition holds them back`;
   const message = `the transaction has waited for ${waitMs} ms, but ${what}`;
   return errorFor('TUPLE_MISSING', message, { condition: template });
 }

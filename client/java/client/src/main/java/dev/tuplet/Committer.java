@@ -131,7 +131,7 @@ final class Committer {
             ? "nothing that it has read has changed"
             : "too few tuples are available for "
                 + missing
-                + ": they are missing, claimed or delayed, or the order or a limit of their"
+                + ": they are missing or not ready, or the order or a limit of their"
                 + " definition holds them back";
     var text = "the transaction has waited for " + wait.toMillis() + " ms, but " + what;
     throw new TupletException("TUPLE_MISSING", text).about(missing);

@@ -40,7 +40,7 @@ public record Event<T extends Record>(
     FAILED,
     /** The tuple's claim has failed, and the tuple is dead. */
     DEAD,
-    /** The tuple is ready after it was delayed. */
+    /** The tuple is ready after a delay or a wait. */
     READY,
     /** With {@link Subscription.From#ALL}: the tuple was already there, in any state. */
     PRESENT,

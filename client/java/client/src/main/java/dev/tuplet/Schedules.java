@@ -49,7 +49,7 @@ public final class Schedules {
   /** Returns all schedules, sorted by name. */
   public List<Schedule> list() {
     var template = Template.of(Row.class).where("next", Match.not(null));
-    State[] states = {State.READY, State.HANDED, State.CLAIMED, State.DELAYED};
+    State[] states = {State.READY, State.HANDED, State.CLAIMED, State.DELAYED, State.WAITING};
     var newest = new TreeMap<String, Row>();
     String cursor = null;
     do {

@@ -8,8 +8,10 @@ public enum State {
   HANDED,
   /** A worker or a client holds a claim on it. */
   CLAIMED,
-  /** It was written with a delay, or waits for its next attempt. */
+  /** It was written with a delay, sleeps, or pauses before its next attempt. */
   DELAYED,
+  /** Its job waits for tuples, in {@code waitFor} or in a transaction. */
+  WAITING,
   /** It has failed too often. Workers no longer get it. */
   DEAD
 }

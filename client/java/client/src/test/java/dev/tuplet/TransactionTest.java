@@ -216,7 +216,7 @@ class TransactionTest extends ServerTestBase {
           }
         };
     try (var worker = space.worker(bookings, book)) {
-      until(() -> space.count(bookings, State.DELAYED) == 1);
+      until(() -> space.count(bookings, State.WAITING) == 1);
       space.writeMany(List.of(new Seat(1), new Seat(2)));
       assertEquals(1L, space.take(Template.of("ticket", Match.any())).get(1));
     }
