@@ -65,9 +65,10 @@ function addStats(space: Command): void {
     .addHelpText(
       'after',
       `
-OLDEST is how long the oldest ready tuple has been waiting for a take. WAITING counts the calls and
-workers that wait for a tuple. QUEUED counts the jobs that an order or a limit holds back. QUOTA is how much
-of its quota of tuples or bytes a space uses. To watch them, use \`tuplet top\`.
+OLDEST is how long the oldest ready tuple has been waiting for a take. IDLE counts the calls and
+workers that wait for a tuple. WAITING counts the jobs that wait for other tuples, and QUEUED those that an
+order or a limit holds back. QUOTA is how much of its quota of tuples or bytes a space uses.
+To watch them, use \`tuplet top\`.
 ${examples('space stats', 'space stats mail', "space stats -o json | jq 'select(.dead > 0)'")}`,
     )
     .action(
@@ -86,7 +87,7 @@ ${examples('space stats', 'space stats mail', "space stats -o json | jq 'select(
         showRows(
           loads,
           (load) => ({ ...load, ...quotasIn(settings.get(load.name) ?? {}) }),
-          ['SPACE', ...states, 'SIZE', 'QUOTA', 'OLDEST', 'WAITING'],
+          ['SPACE', ...states, 'SIZE', 'QUOTA', 'OLDEST', 'IDLE'],
           (load) => [
             load.name,
             ...countedStates.map((state) => String(load[state])),

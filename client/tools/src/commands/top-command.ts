@@ -53,7 +53,7 @@ const answerMs = 3_000;
 
 /** The least important columns come last, because a narrow terminal cuts them off. */
 const spaceHeads = [
-  ...['SPACE', 'WRITE/S', 'TAKE/S', 'READY', 'OLDEST', 'WAITING', 'CLAIMED', 'DEAD'],
+  ...['SPACE', 'WRITE/S', 'TAKE/S', 'READY', 'OLDEST', 'IDLE', 'CLAIMED', 'WAITING', 'DEAD'],
   ...['FAIL/S', 'READ/S', 'QUEUED', 'DELAYED'],
 ];
 /** Longest name of a space that is not shortened, in characters. */
@@ -72,7 +72,8 @@ CAN STOP  whether every partition keeps a majority without this node
 TAKE/S    tuples taken or claimed per second
 FAIL/S    failed claims per second
 OLDEST    how long the oldest ready tuple has been waiting for a take
-WAITING   calls that wait for a tuple
+IDLE      calls and workers that wait for a tuple
+WAITING   jobs that wait for other tuples
 
 Latencies exclude calls that can wait for a tuple. \`sync\` is a write to the disk, and \`loop\` is the
 event loop lag, which is high on a busy machine. Rates are unknown (-) for a moment when a node
@@ -193,7 +194,7 @@ export function showSample(
         String(load.ready),
         load.oldestReadyMs === undefined ? '-' : formatAge(load.oldestReadyMs),
       ],
-      ...[load.waitingCalls, load.claimed, load.dead].map(String),
+      ...[load.waitingCalls, load.claimed, load.waiting, load.dead].map(String),
       ...[rateText(failures), rateText(reads), String(load.queued), String(load.delayed)],
     ];
   });

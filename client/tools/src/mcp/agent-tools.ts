@@ -269,7 +269,7 @@ function addCountingTools(host: Host): void {
   const counts = z.record(z.enum(tupleStates), z.number());
   add(host, 'count_tuples', {
     description:
-      'Counts matching tuples by state. ready: can be claimed, when the order and the limits of its tag allow it. claimed: an agent or a program works on it. delayed: is ready later, for example after a failure. dead: has failed too often. handed: was taken just now.',
+      'Counts matching tuples by state. ready: can be claimed, when the order and the limits of its tag allow it. claimed: an agent or a program works on it. waiting: waits for other tuples. delayed: is ready later, for example after a failure. dead: has failed too often. handed: was taken just now.',
     input: { template },
     output: { counts },
     hints: { readOnlyHint: true },

@@ -57,7 +57,7 @@ class Board {
     const stage = stageAfter[kind];
     let note = '';
     if (kind === 'expired' || kind === 'cancelled') note = kind;
-    if (stage === 'waiting' && state === 'delayed') note = state;
+    if (stage === 'waiting' && (state === 'delayed' || state === 'waiting')) note = state;
     if (stage !== 'done' && failures > 0) note = `failed ${failures}×`;
     const text = inspect(tuple, { maxStringLength: 60 }).slice(2, -2).slice(0, 100);
     this.stages[stage].set(id, { key: `${this.#space}/${id}`, text, note, tag });

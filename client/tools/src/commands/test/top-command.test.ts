@@ -45,7 +45,7 @@ function sample(
 
 test('top shortens long names of spaces, so that the numbers stay visible', (t) => {
   t.deepEqual(sample([{ ...load, name: `${name}-and-asian-shops` }], 1).slice(-2), [
-    'SPACE                              WRITE/S  TAKE/S  READY  OLDEST  WAITING  CLAIMED  DEAD  FAIL/S  READ/S  QUEUED  DELAYED',
+    'SPACE                              WRITE/S  TAKE/S  READY  OLDEST  IDLE  CLAIMED  WAITING  DEAD  FAIL/S  READ/S  QUEUED  DELAYED',
     'orders-of-the-european-shops-and…  -        -       18240  5s      0        64       2     -       -       0       0',
   ]);
 });

@@ -35,6 +35,9 @@ export function Kinds({
               <th scope="col" title="Claimed by a worker">
                 working
               </th>
+              <th scope="col" title="Waiting for other tuples">
+                waiting
+              </th>
               <th scope="col" title="Dead, or waiting for another attempt">
                 failed
               </th>
@@ -80,6 +83,7 @@ function Row({ kind, isStuck }: { readonly kind: Kind; readonly isStuck: boolean
         )}
       </td>
       <Count label="working" count={claimed} link={link('claimed')} />
+      <Count label="waiting" count={kind.waiting} link={link('waiting')} />
       <Count label="failed" name="dead" count={dead + retrying} link={linkTo('failures')} />
       <Count
         label="later"
@@ -116,13 +120,14 @@ export function Records({ sample: { kinds, stuck } }: { readonly sample: Sample 
       found.length > 0 && (
         <p class="records">
           <span class="hint">{title}</span>{' '}
-          {found.slice(0, recordsShown).map(({ space, tag, ready, claimed, delayed, queued }) => (
+          {found.slice(0, recordsShown).map((kind) => (
             <a
-              key={`${space} ${tag}`}
+              key={`${kind.space} ${kind.tag}`}
               class="count"
-              href={linkTo('tuples', space, { q: searchFor(tag) })}
+              href={linkTo('tuples', kind.space, { q: searchFor(kind.tag) })}
             >
-              {number(ready + claimed + delayed + queued)} <bdi>{tag}</bdi> in {space}
+              {number(kind.ready + kind.claimed + kind.waiting + kind.delayed + kind.queued)}{' '}
+              <bdi>{kind.tag}</bdi> in {kind.space}
             </a>
           ))}
           {found.length > recordsShown && `and ${number(found.length - recordsShown)} more kinds`}

@@ -116,7 +116,7 @@ function Nodes({ nodes }: { readonly nodes: readonly ShownNode[] }): JSX.Element
 }
 
 /** In the order of `tuplet top`. */
-const otherStates = ['claimed', 'dead', 'delayed'] as const;
+const otherStates = ['claimed', 'waiting', 'dead', 'delayed'] as const;
 
 function Spaces({
   sample: { spaces },

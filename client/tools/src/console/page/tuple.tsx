@@ -206,6 +206,12 @@ function Events({
   );
 }
 
+/** What happens at the due time of a job in these states. */
+const dueNames: Partial<Record<ShownTuple['state'], string>> = {
+  claimed: 'Claim ends',
+  waiting: 'Times out',
+};
+
 function Facts({ tuple }: { readonly tuple: ShownTuple }): JSX.Element {
   const { state, worker, claimedMs, dueMs, writtenMs, expiresMs, errors, crashes, reasons } = tuple;
   return (
@@ -219,7 +225,7 @@ function Facts({ tuple }: { readonly tuple: ShownTuple }): JSX.Element {
         </Fact>
       )}
       {dueMs !== undefined && (
-        <Fact name={state === 'claimed' ? 'Claim ends' : 'Ready'}>
+        <Fact name={dueNames[state] ?? 'Ready'}>
           <Time ms={dueMs} />
         </Fact>
       )}

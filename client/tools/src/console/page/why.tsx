@@ -49,7 +49,7 @@ export function Why({
               />
             </div>
           )}
-          <ul class="waiting">
+          <ul class="waiting-calls">
             {waiting.map((each) => (
               <li key={`${each.template} ${each.kind} ${each.client}`}>
                 <a
