@@ -20,7 +20,7 @@ export const tupleStates: readonly TupleState[] = [
   'handed',
 ];
 
-/** Statistics count a ready job as `queued` instead if the order or a limit of its tag holds it back. */
+/** Statistics count ready tuples as `queued` if an order or a limit holds them back, and as `records` if they are no jobs. */
 export const countedStates = [
   'ready',
   'claimed',
@@ -29,6 +29,7 @@ export const countedStates = [
   'queued',
   'dead',
   'handed',
+  'records',
 ] as const;
 
 /** Length of a shortened text, in characters. */

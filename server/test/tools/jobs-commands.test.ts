@@ -3,7 +3,7 @@ import { t as m, metaOf } from '@tuplet/client';
 import { jobs } from '@tuplet/tools/commands/jobs-commands';
 import { showTuple } from '@tuplet/tools/output';
 import test from 'ava';
-import { startHouse } from '../contract/house.ts';
+import { eventuallyLike, startHouse } from '../contract/house.ts';
 
 /** What the command prints with `-o json`. */
 function jsonOf({ json }: Awaited<ReturnType<typeof jobs>>) {
@@ -111,4 +111,19 @@ test('`jobs` finds the failures among many delayed tuples, and says what it has 
   t.regex(await failed(), /^FAILED .*\ndead .* no disk\ndelayed .* too slow$/);
   for (const tuples of [many, [['job']]]) await space.writeMany(tuples);
   t.regex(await failed(), /too slow\nof the ready tuples, only the oldest 1000 were checked$/);
+});
+
+test('`jobs` counts records apart from ready jobs [7.18]', async (t) => {
+  const { client, space } = await startHouse(t);
+  await space.define('stock', { key: 1, unique: true });
+  await space.writeMany([['stock', 1], ['stock', 2], ['mail']]);
+  const counted = async (text?: string): Promise<unknown> => {
+    const { states, records } = jsonOf(await jobs(client, space, text));
+    return { ready: states.ready.count, hasOldest: states.ready.oldest !== null, records };
+  };
+  await eventuallyLike(t, counted, { ready: 1, hasOldest: true, records: 2 });
+  t.deepEqual(await counted('stock,...'), { ready: 0, hasOldest: false, records: 2 });
+  t.deepEqual(await counted('stock,2;mail'), { ready: 1, hasOldest: true, records: 1 });
+  t.deepEqual(await counted('...'), { ready: 1, hasOldest: true, records: 2 });
+  t.regex((await jobs(client, space, undefined)).text, /\nrecords +2$/);
 });

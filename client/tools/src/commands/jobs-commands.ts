@@ -16,6 +16,7 @@ import { formatAge, parseTime } from '../duration.ts';
 import { UsageError } from '../exit.ts';
 import { failureGroups } from '../jobs/failures.ts';
 import { clientsOf, readSome, readSomeWith } from '../jobs/find.ts';
+import { findRecords, type Records } from '../jobs/records.ts';
 import { formatTuple } from '../language/format.ts';
 import { templateIn } from '../language/named.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
@@ -62,6 +63,7 @@ States:
   delayed  becomes ready later: written with a delay, asleep, or pausing before a retry
   dead     has failed too often or permanently; see \`tuplet redrive\` and \`tuplet cancel\`
   handed   taken, but not yet acknowledged
+  records  ready tuples with a unique key that are no jobs; without the observe right, they count as ready
 
 Tuples that have failed are listed with the reason for their last failure, the dead ones first. ERRORS counts
 the errors that workers reported. CRASHES counts the times a worker died, lost its connection or timed out. In a
@@ -127,16 +129,11 @@ export async function jobs(
   text: string | undefined,
 ): Promise<{ readonly json: object; readonly text: string }> {
   const template = text === undefined ? undefined : await templateIn(space, text);
+  const records = await findRecords(client, space, template ?? [t.rest]);
   const summaries = await Promise.all(
-    tupleStates.map(async (state): Promise<Summary> => {
-      const [count, { tuples, isAll }] = await Promise.all([
-        space.count(template, { states: [state] }),
-        readSome(space, template ?? [t.rest], state),
-      ]);
-      const times = tuples.flatMap((tuple) => metaOf(tuple)?.writtenAt?.toMilliseconds() ?? []);
-      const isCut = !isAll && count > tuples.length;
-      return { state, count, tuples, isCut, oldestMs: Math.min(...times) };
-    }),
+    tupleStates.map((state) =>
+      summarize(space, template, state, state === 'ready' ? records : { tags: [], count: 0 }),
+    ),
   );
   const since = (tuple: Tuple): number => metaOf(tuple)?.job?.claimedAt?.toMilliseconds() ?? 0;
   const claimed = summaries.find(({ state }) => state === 'claimed')?.tuples ?? [];
@@ -155,14 +152,33 @@ export async function jobs(
   return {
     json: {
       states: Object.fromEntries(states),
+      records: records.count,
       claims: claims.map(({ tuple, client: name }) => ({
         ...tupleJson(tuple),
         client: name ?? null,
       })),
       failed: failed.map(({ state, tuple }) => ({ state, ...tupleJson(tuple) })),
     },
-    text: showJobs(summaries, claims, failed),
+    text: showJobs(summaries, records.count, claims, failed),
   };
+}
+
+/** The matches in a state, without these records. */
+async function summarize(
+  space: Space,
+  template: Template | undefined,
+  state: TupleState,
+  { tags, count: records }: Records,
+): Promise<Summary> {
+  const count = Math.max(0, (await space.count(template, { states: [state] })) - records);
+  if (count === 0) return { state, count, tuples: [], isCut: false, oldestMs: Infinity };
+  // Old records would otherwise fill the sample.
+  const all = tags.length === 0 ? [t.rest] : [t.not(t.oneOf(...tags)), t.rest];
+  const some = await readSome(space, template ?? all, state);
+  const tuples = some.tuples.filter(([tag]) => !tags.includes(tag as string));
+  const times = tuples.flatMap((tuple) => metaOf(tuple)?.writtenAt?.toMilliseconds() ?? []);
+  const isCut = !some.isAll && count > tuples.length;
+  return { state, count, tuples, isCut, oldestMs: Math.min(...times) };
 }
 
 /** Returns what a user sees that cannot read the tuples. Undefined: it cannot observe them either. */
@@ -180,9 +196,9 @@ async function observed(
   const counts = states.map(([state, { count }]) => [state, String(count)]);
   const missing = notCounted(cluster, 'tuples');
   return {
-    json: { states: Object.fromEntries(states), claims: null, failed: null },
+    json: { states: Object.fromEntries(states), records: load.records, claims: null, failed: null },
     text: [
-      table(['STATE', 'TUPLES'], counts),
+      table(['STATE', 'TUPLES'], [...counts, ...recordRows(load.records)]),
       ...(missing === undefined ? [] : [missing]),
       'to list claims and failures, you need the right to read',
     ].join('\n\n'),
@@ -218,6 +234,7 @@ async function failedOf(
 
 function showJobs(
   summaries: readonly Summary[],
+  records: number,
   claims: readonly { readonly tuple: Tuple; readonly client: string | undefined }[],
   failed: Awaited<ReturnType<typeof failedOf>>,
 ): string {
@@ -227,7 +244,7 @@ function showJobs(
     String(count),
     `${ageOf(oldestMs)}${isCut ? '+' : ''}`,
   ]);
-  const parts = [table(['STATE', 'TUPLES', 'OLDEST'], counts)];
+  const parts = [table(['STATE', 'TUPLES', 'OLDEST'], [...counts, ...recordRows(records)])];
   if (claims.length > 0) {
     const rows = claims.slice(0, listed).map(({ tuple, client }) => {
       const { claimedAt, session } = metaOf(tuple)?.job ?? {};
@@ -250,6 +267,10 @@ function showJobs(
     parts.push(table(['FAILED', ...failureHeads], rows) + (more || note));
   }
   return parts.join('\n\n');
+}
+
+function recordRows(count: number): readonly (readonly string[])[] {
+  return count === 0 ? [] : [['records', String(count)]];
 }
 
 const failureHeads = ['ERRORS', 'CRASHES', 'TUPLE', 'LAST FAILURE'];

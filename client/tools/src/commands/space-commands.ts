@@ -65,10 +65,10 @@ function addStats(space: Command): void {
     .addHelpText(
       'after',
       `
-OLDEST is how long the oldest ready tuple has been waiting for a take. IDLE counts the calls and
+OLDEST is how long the oldest ready job has been waiting for a take. IDLE counts the calls and
 workers that wait for a tuple. WAITING counts the jobs that wait for other tuples, and QUEUED those that an
 order or a limit holds back. QUOTA is how much of its quota of tuples or bytes a space uses.
-To watch them, use \`tuplet top\`.
+RECORDS counts the tuples with a unique key that are no jobs. To watch them, use \`tuplet top\`.
 ${examples('space stats', 'space stats mail', "space stats -o json | jq 'select(.dead > 0)'")}`,
     )
     .action(
@@ -286,8 +286,8 @@ function quotasText({ maxTuples, maxBytes, maxWriteRate }: SpaceDescription): st
 function usedQuota(load: SpaceLoad, space: SpaceQuotas = {}): string {
   const { maxTuples = 0, maxBytes = 0 } = space;
   if (maxTuples + maxBytes === 0) return '-';
-  const { ready, claimed, waiting, delayed, queued, dead, tupleBytes } = load;
-  const tuples = ready + claimed + waiting + delayed + queued + dead;
+  const { ready, claimed, waiting, delayed, queued, dead, records, tupleBytes } = load;
+  const tuples = ready + claimed + waiting + delayed + queued + dead + records;
   const share = Math.max(tuples / (maxTuples || Infinity), tupleBytes / (maxBytes || Infinity));
   return `${Math.floor(100 * share)}%`;
 }

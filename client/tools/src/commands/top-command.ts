@@ -54,7 +54,7 @@ const answerMs = 3_000;
 /** The least important columns come last, because a narrow terminal cuts them off. */
 const spaceHeads = [
   ...['SPACE', 'WRITE/S', 'TAKE/S', 'READY', 'OLDEST', 'IDLE', 'CLAIMED', 'WAITING', 'DEAD'],
-  ...['FAIL/S', 'READ/S', 'QUEUED', 'DELAYED'],
+  ...['FAIL/S', 'READ/S', 'QUEUED', 'DELAYED', 'RECORDS'],
 ];
 /** Longest name of a space that is not shortened, in characters. */
 const nameLengthMax = 32;
@@ -71,9 +71,10 @@ MEDIAN    half of the calls took at most this long
 CAN STOP  whether every partition keeps a majority without this node
 TAKE/S    tuples taken or claimed per second
 FAIL/S    failed claims per second
-OLDEST    how long the oldest ready tuple has been waiting for a take
+OLDEST    how long the oldest ready job has been waiting for a take
 IDLE      calls and workers that wait for a tuple
 WAITING   jobs that wait for other tuples
+RECORDS   tuples with a unique key that are no jobs
 
 Latencies exclude calls that can wait for a tuple. \`sync\` is a write to the disk, and \`loop\` is the
 event loop lag, which is high on a busy machine. Rates are unknown (-) for a moment when a node
@@ -196,6 +197,7 @@ export function showSample(
       ],
       ...[load.waitingCalls, load.claimed, load.waiting, load.dead].map(String),
       ...[rateText(failures), rateText(reads), String(load.queued), String(load.delayed)],
+      String(load.records),
     ];
   });
   return [

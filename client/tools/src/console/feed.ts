@@ -14,7 +14,7 @@ import { StuckFinder } from '../jobs/causes.ts';
 import { type IdleWorker, idleWorkers, kindsOf, termsOf } from '../jobs/kinds.ts';
 import { pause } from '../pause.ts';
 import type { News, Sample } from './api.ts';
-import { Charted, withoutRecords } from './series.ts';
+import { Charted } from './series.ts';
 import { shownNodes, shownPartitions } from './shown-cluster.ts';
 
 /** Time between two samples, in ms. */
@@ -124,10 +124,7 @@ export class Feed {
     const { cluster } = now;
     this.workers = idleWorkers(cluster);
     const spaces = ratedLoads(before, now);
-    this.charted.add(
-      spaces.map((load) => withoutRecords(load, kinds)),
-      Date.now(),
-    );
+    this.charted.add(spaces, Date.now());
     const slow = before === undefined ? [] : slownesses(before, now);
     return {
       ...this.#nothing,

@@ -1,6 +1,5 @@
 /** Keeps the loads of all spaces for the charts. Nodes keep no statistics. */
 import type { RatedLoad } from '../commands/top-command.ts';
-import type { Kind } from '../jobs/kinds.ts';
 import type { ConsoleCalls, Series } from './api.ts';
 
 /** How long loads are kept, in ms. */
@@ -13,15 +12,6 @@ const trendLength = 45;
 interface Point {
   readonly atMs: number;
   readonly spaces: readonly RatedLoad[];
-}
-
-/** Ready tuples that no worker takes are no backlog, and would hide it in the charts. */
-export function withoutRecords(load: RatedLoad, all: readonly Kind[]): RatedLoad {
-  const kinds = all.filter(({ space }) => space === load.name);
-  const records = kinds.reduce((sum, { role, ready }) => sum + (role === 'job' ? 0 : ready), 0);
-  if (records === 0) return load;
-  const ages = kinds.map(({ role, oldestReadyMs = 0 }) => (role === 'job' ? oldestReadyMs : 0));
-  return { ...load, ready: Math.max(0, load.ready - records), oldestReadyMs: Math.max(...ages) };
 }
 
 export class Charted {

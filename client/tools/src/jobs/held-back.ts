@@ -48,11 +48,15 @@ export async function runnableMax(
   const load = cluster?.spaces.find(({ name }) => name === space.name);
   if (load === undefined) return Number.POSITIVE_INFINITY;
   const canMatch = tagTest(template);
-  return load.tags.reduce((left, { tag, ready }) => left - (canMatch(tag) ? 0 : ready), load.ready);
+  // Jobs with a unique key count as records until their first worker has run.
+  return load.tags.reduce(
+    (left, { tag, ready, records }) => left - (canMatch(tag) ? 0 : ready + records),
+    load.ready + load.records,
+  );
 }
 
 /** Tests whether a template can match tuples with a tag. */
-function tagTest(template: Template): (tag: unknown) => boolean {
+export function tagTest(template: Template): (tag: unknown) => boolean {
   const patterns = patternsOf(templateBytes(template));
   return (tag) => patterns.some((pattern) => !compare([pattern], [tag])?.fields.includes(0));
 }

@@ -27,8 +27,8 @@ export function idleWorkers({ waiting }: ClusterDescription): readonly IdleWorke
 export interface Kind extends TagLoad {
   readonly space: string;
   /**
-   * `job`: workers take such tuples. `record`: clients change them, or claim and return them. `untaken`:
-   * neither has happened, so they are records, or their worker has never run.
+   * `job`: workers take such tuples. `record`: the servers count them as records, or clients change them, or
+   * claim and return them. `untaken`: none of that, so they are records, or their worker has never run.
    */
   readonly role: 'job' | 'record' | 'untaken';
   /** Null for a moment when a partition has a new leader. */
@@ -48,6 +48,7 @@ const noTuples = {
   queued: 0,
   dead: 0,
   handed: 0,
+  records: 0,
   retrying: 0,
   done: 0,
   kept: 0,
@@ -97,11 +98,11 @@ export function termsOf({ cluster }: ClusterSample): string {
 }
 
 function roleOf(
-  { done, kept, dead, retrying, claimed }: TagLoad,
+  { records, done, kept, dead, retrying, claimed, waiting }: TagLoad,
   isAwaited: boolean,
 ): Kind['role'] {
-  if (done > kept || dead + retrying > 0) return 'job';
-  if (kept > 0) return 'record';
+  if (dead + retrying + waiting > 0 || (records === 0 && done > kept)) return 'job';
+  if (records + kept > 0) return 'record';
   return isAwaited || claimed > 0 ? 'job' : 'untaken';
 }
 

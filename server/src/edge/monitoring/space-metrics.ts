@@ -10,14 +10,22 @@ import { holdsBack } from '../../core/partition/grid/definition.ts';
 import type { SpaceHistory } from '../../core/partition/jobs/history/space-history.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { countedTagsMax } from '../../core/partition/store/tag-counts.ts';
-import { totalOf } from '../../core/partition/store/tuple-store.ts';
 import type { Leader } from '../../core/partition-leader/leader.ts';
 import type { Queue } from '../../core/partition-leader/search/queues/queue.ts';
 import type { ContendedRecord, SpaceLoad, TagLoad } from '../../schema/gen/coordination.ts';
 import type { SpaceQuotas } from '../../schema/gen/map.ts';
 import { type Metric, values } from './metric.ts';
 
-const states = ['ready', 'handed', 'claimed', 'delayed', 'waiting', 'queued', 'dead'] as const;
+const states = [
+  'ready',
+  'handed',
+  'claimed',
+  'delayed',
+  'waiting',
+  'queued',
+  'dead',
+  'records',
+] as const;
 const eventKinds = Object.keys(loggedEventKinds) as readonly LoggedEventKind[];
 
 export interface SpaceSources {
@@ -31,7 +39,7 @@ export interface SpaceSources {
     readonly clockMs: number | undefined;
     readonly state: Pick<
       PartitionState,
-      'tuples' | 'readySinceMs' | 'eventLog' | 'readers' | 'finished'
+      'tuples' | 'definitions' | 'readySinceMs' | 'eventLog' | 'readers' | 'finished'
     >;
     readonly leader?: Pick<Leader, 'queuesOf' | 'conflictsOf'> | undefined;
   }[];
@@ -110,8 +118,11 @@ export class SpaceTotals {
         if (counts !== undefined) addEvents(totals, counts, before?.get(id));
         const queues = leader?.queuesOf(id).filter(({ definition }) => holdsBack(definition)) ?? [];
         const loads = (): TagLoad[] =>
-          withQueued(state.tuples.tags.loads(id, clockMs), queues, clockMs);
-        addTuples(totals, state, id, clockMs, queues.length > 0 ? loads() : undefined);
+          withQueued(state.tuples.tags.loads(id, clockMs), queues, clockMs).map((load) =>
+            state.definitions.holdsRecords(id, decodeValue(load.tag)) ? asRecords(load) : load,
+          );
+        const needsTags = queues.length > 0 || state.definitions.hasSpace(id);
+        addTuples(totals, state, id, clockMs, needsTags ? loads() : []);
         totals.tags.push(loads);
         addConflicts(totals, leader?.conflictsOf(id));
         addReaders(totals, state.readers.spaces.get(id));
@@ -193,24 +204,33 @@ function withQueued(loads: TagLoad[], queues: readonly Queue[], clockMs: number)
   });
 }
 
-/** `loads` is only needed if the space has queues here. */
+function asRecords(load: TagLoad): TagLoad {
+  return { ...load, ready: 0, records: load.ready, oldestReadyMs: 0 };
+}
+
+/** `loads` can be empty unless the space has queues or records here. */
 function addTuples(
   totals: Totals,
   state: Pick<PartitionState, 'tuples' | 'readySinceMs'>,
   id: SpaceId,
   clockMs: number,
-  loads: readonly TagLoad[] | undefined,
+  loads: readonly TagLoad[],
 ): void {
   const bytes = state.tuples.bytesIn(id);
   if (bytes === 0) return;
-  const counts = { ...state.tuples.counts(id), queued: 0 };
+  const counts = { ...state.tuples.counts(id), queued: 0, records: 0 };
   for (const state of states) totals.tuples[state] += counts[state];
   totals.bytes += bytes;
-  const blocked = loads?.reduce((sum, { queued }) => sum + queued, 0) ?? 0;
-  totals.tuples.ready -= blocked;
-  totals.tuples.queued += blocked;
-  const ages = loads?.map(({ oldestReadyMs }) => oldestReadyMs);
-  const readyMs = ages === undefined ? clockMs - state.readySinceMs(id) : Math.max(0, ...ages);
+  for (const { queued, records } of loads) {
+    totals.tuples.ready -= queued + records;
+    totals.tuples.queued += queued;
+    totals.tuples.records += records;
+  }
+  const ages = loads.map(({ oldestReadyMs }) => oldestReadyMs);
+  const readyMs =
+    loads.length === 0
+      ? clockMs - state.readySinceMs(id)
+      : Math.max(state.tuples.tags.uncountedReadyMs(id, clockMs), ...ages);
   totals.oldestReadyMs = Math.max(totals.oldestReadyMs, Math.floor(readyMs));
 }
 
@@ -228,7 +248,7 @@ export function summedTags(loads: readonly TagLoad[]): TagLoad[] {
       sum[name] += other?.[name] ?? 0;
     sums.set(key, sum);
   }
-  const countOf = (load: TagLoad): number => totalOf({ ...load, prepared: 0 }) + load.queued;
+  const countOf = (load: TagLoad): number => states.reduce((sum, state) => sum + load[state], 0);
   return [...sums.values()]
     .sort((one, other) => countOf(other) - countOf(one) || other.done - one.done)
     .slice(0, countedTagsMax);
@@ -289,7 +309,7 @@ export function spaceMetrics(totals: ReadonlyMap<string, Readonly<Totals>>): rea
     ),
     values(
       'tuplet_space_oldest_ready_age_seconds',
-      'How long the oldest ready tuple has been waiting for a take, in the partitions that this node leads. 0 if none is ready.',
+      'How long the oldest ready job has been waiting for a take, in the partitions that this node leads. 0 if none is ready. Records do not count.',
       each(({ oldestReadyMs }) => oldestReadyMs / 1_000),
     ),
     values(

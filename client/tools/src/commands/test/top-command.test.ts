@@ -10,6 +10,7 @@ const load: SpaceLoad = {
     oldestReadyMs: 5_000,
     waiting: 0,
     waitingCalls: 0,
+    records: 0,
     written: 0,
     taken: 0,
     read: 0,
@@ -45,8 +46,8 @@ function sample(
 
 test('top shortens long names of spaces, so that the numbers stay visible', (t) => {
   t.deepEqual(sample([{ ...load, name: `${name}-and-asian-shops` }], 1).slice(-2), [
-    'SPACE                              WRITE/S  TAKE/S  READY  OLDEST  IDLE  CLAIMED  WAITING  DEAD  FAIL/S  READ/S  QUEUED  DELAYED',
-    'orders-of-the-european-shops-and…  -        -       18240  5s      0        64       2     -       -       0       0',
+    'SPACE                              WRITE/S  TAKE/S  READY  OLDEST  IDLE  CLAIMED  WAITING  DEAD  FAIL/S  READ/S  QUEUED  DELAYED  RECORDS',
+    'orders-of-the-european-shops-and…  -        -       18240  5s      0     64       0        2     -       -       0       0        0',
   ]);
 });
 

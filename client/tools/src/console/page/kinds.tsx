@@ -106,6 +106,10 @@ function Row({ kind, isStuck }: { readonly kind: Kind; readonly isStuck: boolean
   );
 }
 
+function tuplesIn({ records, ready, claimed, waiting, delayed, queued }: Kind): number {
+  return records + ready + claimed + waiting + delayed + queued;
+}
+
 /** Number of kinds of records that are listed. */
 const recordsShown = 30;
 
@@ -126,8 +130,7 @@ export function Records({ sample: { kinds, stuck } }: { readonly sample: Sample 
               class="count"
               href={linkTo('tuples', kind.space, { q: searchFor(kind.tag) })}
             >
-              {number(kind.ready + kind.claimed + kind.waiting + kind.delayed + kind.queued)}{' '}
-              <bdi>{kind.tag}</bdi> in {kind.space}
+              {number(tuplesIn(kind))} <bdi>{kind.tag}</bdi> in {kind.space}
             </a>
           ))}
           {found.length > recordsShown && `and ${number(found.length - recordsShown)} more kinds`}

@@ -165,6 +165,9 @@ function Spaces({
               <th scope="col" title="Ready jobs that the order or a limit of their tag holds back">
                 queued
               </th>
+              <th scope="col" title="Ready tuples with a unique key that are no jobs">
+                records
+              </th>
               <th scope="col">written/s</th>
               <th scope="col">taken/s</th>
               <th scope="col">failed/s</th>
@@ -210,6 +213,7 @@ function Spaces({
                   count={load.queued}
                   link={linkTo('tuples', load.name, { state: 'ready' })}
                 />
+                <Count label="records" count={load.records} link={linkTo('tuples', load.name)} />
                 <Rate label="written/s" perSecond={load.perSecond?.writes} />
                 <Rate label="taken/s" perSecond={load.perSecond?.takes} />
                 <Rate label="failed/s" perSecond={load.perSecond?.failures} />

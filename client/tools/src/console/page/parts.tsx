@@ -409,8 +409,20 @@ function loadText(name: keyof ConsoleCalls, sample: Sample, space: string | unde
   if (name === 'search' || name === 'ended') return '';
   const load = sample.spaces.find((each) => each.name === space);
   if (load === undefined) return '';
-  const { ready, claimed, delayed, dead, written, taken, failed, waiting, waitingCalls } = load;
-  return String([ready, claimed, delayed, dead, written, taken, failed, waiting, waitingCalls]);
+  const { ready, claimed, delayed, dead, written, taken, failed, waiting, waitingCalls, records } =
+    load;
+  return String([
+    ready,
+    claimed,
+    delayed,
+    dead,
+    written,
+    taken,
+    failed,
+    waiting,
+    waitingCalls,
+    records,
+  ]);
 }
 
 /** A number that grows some time after the text has changed. */

@@ -366,7 +366,7 @@ function Nothing({
         <OtherSpaces
           sample={sample}
           space={space}
-          countIn={(other) => totalOf(other, state) ?? 0}
+          countIn={(other) => totalOf({ ...other, ready: other.ready + other.records }, state) ?? 0}
           linkTo={(name) => linkTo('tuples', name, { state })}
         />
       ) : (

@@ -38,7 +38,7 @@ export function removalsBefore(context: LeaderContext, closed: Closed): DefineCo
 
 function definedTags({ contents }: Closed): Set<string> {
   const names = decodeMessage(readChildContents, contents).definitions.flatMap((item) =>
-    item.kind === 'window' ? [] : item.definition.tags.map((tag) => nameOf(item.space, tag)),
+    item.kind === 'definition' ? item.definition.tags.map((tag) => nameOf(item.space, tag)) : [],
   );
   return new Set(names);
 }

@@ -1,9 +1,11 @@
 /**
  * The definitions of the tags in a partition (semantics 7), with what each replica must know to apply them:
- * the unique keys, and the recent takes of rate limits. The leader's queues decide about everything else.
+ * the unique keys, the recent takes of rate limits, and which tags hold records. The leader's queues decide about
+ * everything else.
  */
 
 import {
+  decodeValue,
   FieldOffsets,
   identityOfValue,
   KeyedTags,
@@ -18,11 +20,11 @@ import { required } from '../../../base/wire-fields.ts';
 import type { Definition, Limit } from '../../../schema/gen/log.ts';
 import type { KeyCut } from '../../../schema/gen/map.ts';
 import type { DefinitionItem, TakesUntil } from '../../../schema/gen/snapshot.ts';
-import type { JobParts, RateCounter } from '../jobs/job-parts.ts';
+import type { JobCounter, JobParts } from '../jobs/job-parts.ts';
 import type { Row } from '../store/rows.ts';
 import type { ContentObserver } from '../store/tuple-store.ts';
 import { ByTag } from './by-tag.ts';
-import { definitionBytes, isPlain, keyHasher } from './definition.ts';
+import { definitionBytes, isPlain, keyHasher, needsQueue } from './definition.ts';
 import { NamedFields } from './fields.ts';
 import { allKeys, RecentTakes, withoutTake, withTake } from './recent-takes.ts';
 import type { KeyParts } from './unique-keys.ts';
@@ -50,12 +52,14 @@ export interface Defined {
   /** Undefined unless the key is unique. */
   readonly keys: UniqueKeys | undefined;
   readonly takes: RecentTakes;
+  /** If the key is unique: the identities of the tags of which a worker has removed a tuple. */
+  readonly jobTags: Set<string>;
 }
 
 const offsets = new FieldOffsets();
 const none: readonly Defined[] = [];
 
-export class Definitions implements ContentObserver, RateCounter {
+export class Definitions implements ContentObserver, JobCounter {
   /** Grows with each change. Each replica has its own count. */
   changes = 0;
   readonly #state: DefinitionParts;
@@ -124,6 +128,8 @@ export class Definitions implements ContentObserver, RateCounter {
       return tags.length === 0 ? [] : { ...each, definition: { ...each.definition, tags } };
     });
     const defined = newDefined(space, definition, keys, this.#takesAfter(before, definition));
+    for (const tag of definition.tags)
+      if (this.ofTag(space, tag)?.jobTags.has(identityOfValue(tag))) addJobTags(defined, [tag]);
     // Forget the oldest plain definitions if the space is over its limit.
     let bytes = [...all, defined].reduce((sum, each) => sum + definitionBytes(each.definition), 0);
     const kept = all.filter((each) => {
@@ -176,6 +182,27 @@ export class Definitions implements ContentObserver, RateCounter {
     this.ofRow(row)?.keys?.index.remove(row);
   }
 
+  // Records and jobs.
+
+  /**
+   * Whether the ready tuples of a tag are records, and so no backlog. All statistics rely on this rule. A queue can
+   * have a unique key too, and shows that by its options, or when a worker first removes one of its tuples.
+   */
+  holdsRecords(space: SpaceId, tag: Value): boolean {
+    const defined = this.ofTag(space, tag);
+    if (defined?.definition.isUnique !== true || needsQueue(defined.definition)) return false;
+    return !defined.jobTags.has(identityOfValue(tag));
+  }
+
+  /** Remembers that a tag holds jobs. This is replicated, because a backlog matters most while workers are down. */
+  countCompletion(row: Row): void {
+    const defined = this.ofRow(row);
+    if (!defined?.definition.isUnique || defined.jobTags.size === defined.definition.tags.length)
+      return;
+    const chunk = this.#state.tuples.scan(row, offsets);
+    addJobTags(defined, [decodeValue(chunk.subarray(offsets.start(0), offsets.end(0)))]);
+  }
+
   // Rate limits.
 
   /** Counts that a client gets a tuple now. */
@@ -220,16 +247,24 @@ export class Definitions implements ContentObserver, RateCounter {
   // Snapshots.
 
   items(definitions: readonly Defined[] = this.all()): DefinitionItem[] {
-    return definitions.flatMap(({ space, definition, takes }): DefinitionItem[] => [
-      { kind: 'definition', space, definition },
-      ...takes.windows(this.#state.timestampMs),
-    ]);
+    return definitions.flatMap(({ space, definition, takes, jobTags }): DefinitionItem[] => {
+      const tags = definition.tags.filter((tag) => jobTags.has(identityOfValue(tag)));
+      return [
+        { kind: 'definition', space, definition },
+        ...(tags.length > 0 ? [{ kind: 'jobs', tags } as const] : []),
+        ...takes.windows(this.#state.timestampMs),
+      ];
+    });
   }
 
   /** Call it for each item, before the tuples are added to their lists. */
   load(item: DefinitionItem): void {
     if (item.kind === 'window') {
       required(this.#loaded).takes.set(item.hash, item.takes);
+      return;
+    }
+    if (item.kind === 'jobs') {
+      addJobTags(required(this.#loaded), item.tags);
       return;
     }
     const { space, definition } = item;
@@ -249,5 +284,11 @@ export function newDefined(
 ): Defined {
   const hashKey = keyHasher(space, definition);
   const fields = definition.fields.length > 0 ? new NamedFields(definition) : undefined;
-  return { space, definition, fields, hashKey, keyed: new KeyedTags(definition), keys, takes };
+  const keyed = new KeyedTags(definition);
+  return { space, definition, fields, hashKey, keyed, keys, takes, jobTags: new Set() };
+}
+
+/** Only a unique key makes records, so other definitions need not remember their jobs. */
+export function addJobTags({ definition, jobTags }: Defined, tags: readonly Value[]): void {
+  if (definition.isUnique) for (const tag of tags) jobTags.add(identityOfValue(tag));
 }

@@ -210,6 +210,7 @@ export function keepStep(state: JobParts, row: Row, step: Step): void {
 export function completeJob(state: JobParts, row: Row, isDeleted: boolean): void {
   const { restart } = state.jobs.of(row);
   const outcome = finishJob(state, row);
+  state.definitions.countCompletion(row);
   if (restart !== undefined && !isDeleted) {
     restartJob(state, row, restart);
     return;

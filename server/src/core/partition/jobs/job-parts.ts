@@ -22,11 +22,12 @@ export interface JobParts extends TupleParts {
   readonly returns: Returns;
   readonly outbox: Outbox;
   readonly dropped: DroppedSpaceIds;
-  readonly definitions: RateCounter;
+  readonly definitions: JobCounter;
 }
 
-/** Counts takes towards the rate limits of their tags. */
-export interface RateCounter {
+/** Counts takes towards the rate limits of their tags, and notices which tags hold jobs. */
+export interface JobCounter {
   countTake(row: Row): void;
+  countCompletion(row: Row): void;
   refundTake(row: Row, takenAtMs: number): void;
 }

@@ -12,7 +12,7 @@ import {
   readChildContents,
 } from '../../../schema/gen/snapshot.ts';
 import { existingKeys } from '../grid/define.ts';
-import type { Defined } from '../grid/definitions.ts';
+import { addJobTags, type Defined } from '../grid/definitions.ts';
 import { movedBy, moveTimers } from '../grid/move-timers.ts';
 import { allKeys } from '../grid/recent-takes.ts';
 import { UniqueKeys } from '../grid/unique-keys.ts';
@@ -94,7 +94,9 @@ function addDefinitions(
   let defined: Defined | undefined;
   for (const item of items)
     if (item.kind === 'window') defined?.takes.join(item, moved);
-    else defined = state.dropped.has(item.space) ? undefined : define(state, item, cut);
+    else if (item.kind === 'definition')
+      defined = state.dropped.has(item.space) ? undefined : define(state, item, cut);
+    else if (defined !== undefined) addJobTags(defined, item.tags);
 }
 
 /** A `define` may have reached only one of the two partitions. */

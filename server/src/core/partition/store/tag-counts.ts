@@ -77,6 +77,8 @@ interface SpaceTags {
   hand: number;
   /** Whether a tag has ever found no position. */
   hasOverflowed: boolean;
+  /** No ready tuple whose tag is not counted has a lower id. */
+  readonly uncounted: { oldest: number };
 }
 
 export class TagCounts {
@@ -99,7 +101,10 @@ export class TagCounts {
     const { rows } = this.#store;
     const stored = rows.tag(row);
     const number = stored % retryingFlag;
-    const tag = this.#spaces.get(rows.space(row))?.all[number - 1];
+    const tags = this.#spaces.get(rows.space(row));
+    if (number === 0 && to === 'ready' && tags !== undefined)
+      tags.uncounted.oldest = Math.min(tags.uncounted.oldest, rows.id(row));
+    const tag = tags?.all[number - 1];
     if (number === 0 || tag === undefined) return;
     if (from === undefined) tag.tuples += 1;
     else tag.counts[from] -= 1;
@@ -180,11 +185,18 @@ export class TagCounts {
     return (this.#spaces.get(space)?.all ?? []).map((tag, at) => {
       const { bytes, counts, retrying, done, kept } = tag;
       const row = counts.ready === 0 ? noRow : this.#oldest(space, tag, at + 1);
-      const readyMs = row === noRow ? 0 : clockMs - this.#store.rows.readySinceMs(row);
-      const oldestReadyMs = Math.max(0, Math.floor(readyMs));
-      // Only the leader knows which ready tuples are queued.
-      return { tag: bytes, ...counts, queued: 0, retrying, done, kept, oldestReadyMs };
+      const oldestReadyMs = this.#readyMs(row, clockMs);
+      // The caller knows which ready tuples are queued, or records.
+      return { tag: bytes, ...counts, queued: 0, records: 0, retrying, done, kept, oldestReadyMs };
     });
+  }
+
+  /** `oldestReadyMs` of the tuples that `loads` leaves out. 0 if it returns no tags. */
+  uncountedReadyMs(space: SpaceId, clockMs: number): number {
+    const tags = this.#spaces.get(space);
+    const counted = tags?.all.reduce((sum, { counts }) => sum + counts.ready, 0);
+    if (tags === undefined || counted === this.#store.counts(space).ready) return 0;
+    return this.#readyMs(this.#oldest(space, tags.uncounted, 0), clockMs);
   }
 
   /** Checks the counts of a space. Expensive, for tests. */
@@ -218,8 +230,14 @@ export class TagCounts {
     return this.#spaces.get(rows.space(row))?.all[(rows.tag(row) % retryingFlag) - 1];
   }
 
+  #readyMs(row: Row, clockMs: number): number {
+    return row === noRow
+      ? 0
+      : Math.max(0, Math.floor(clockMs - this.#store.rows.readySinceMs(row)));
+  }
+
   /** Returns `noRow` if it has scanned too many rows. */
-  #oldest(space: SpaceId, tag: Tag, number: number): Row {
+  #oldest(space: SpaceId, tag: Pick<Tag, 'oldest'>, number: number): Row {
     const store = this.#store;
     const { rows } = store;
     let row = store.rowOf(tag.oldest as TupleId);
@@ -243,7 +261,13 @@ export class TagCounts {
     const space = store.rows.space(row);
     let tags = this.#spaces.get(space);
     if (tags === undefined) {
-      tags = { all: [], positions: new Map(), hand: 0, hasOverflowed: false };
+      tags = {
+        all: [],
+        positions: new Map(),
+        hand: 0,
+        hasOverflowed: false,
+        uncounted: { oldest: 0 },
+      };
       this.#spaces.set(space, tags);
     }
     const { all, positions } = tags;

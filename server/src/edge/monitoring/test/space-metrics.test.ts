@@ -25,6 +25,7 @@ function bench() {
         return counts;
       },
     },
+    definitions: { hasSpace: () => false },
     finished: { spaces: new Map() },
     readers: {
       spaces: new Map([

@@ -1027,7 +1027,7 @@ export const rpcResponses: Makers<RpcResponse> = {
       spaces: some(prng, (its) => ({
         name: shortWord(its),
         ...{ ready: orZero(its), claimed: orZero(its), delayed: orZero(its), waiting: orZero(its) },
-        ...{ queued: orZero(its), dead: orZero(its), handed: orZero(its) },
+        ...{ queued: orZero(its), records: orZero(its), dead: orZero(its), handed: orZero(its) },
         ...{ tupleBytes: orZero(its), oldestReadyMs: orZero(its), waitingCalls: orZero(its) },
         ...{ written: orZero(its), taken: orZero(its), read: orZero(its), failed: orZero(its) },
         contended: some(its, (each) => ({ record: shortWord(each), conflicts: orZero(each) })),
@@ -1039,7 +1039,12 @@ export const rpcResponses: Makers<RpcResponse> = {
             delayed: orZero(each),
             waiting: orZero(each),
           },
-          ...{ queued: orZero(each), dead: orZero(each), handed: orZero(each) },
+          ...{
+            queued: orZero(each),
+            records: orZero(each),
+            dead: orZero(each),
+            handed: orZero(each),
+          },
           ...{ retrying: orZero(each), done: orZero(each), kept: orZero(each) },
           oldestReadyMs: orZero(each),
         })),

@@ -11,11 +11,14 @@ import {
 import { decodeMessage, encodeMessage } from '../../../../base/wire-fields.ts';
 import { toByteString } from '../../../../schema/fields.ts';
 import { readEntry, writeEntry } from '../../../../schema/gen/log.ts';
+import { SnapshotCut } from '../../snapshot/snapshot.ts';
 import type { Row } from '../../store/rows.ts';
+import { completing } from '../../test/testing-changes.ts';
 import {
   away,
   Driver,
   home,
+  loadState,
   op,
   other,
   record,
@@ -268,4 +271,22 @@ test('a partition that gets an old number repeats no id and no outbox number [3.
   const reborn = split(new Driver(), closed.merge);
   t.true(reborn.write('second life', { slot }) > id);
   t.true(reborn.state.outbox.add(root, { space: home, tuples: [] }).number > number);
+});
+
+test('a tag that holds jobs stays a queue in a snapshot, a merge and a split [7.18]', (t) => {
+  const { parent, young } = family();
+  const holdsRecords = ({ state }: Pick<Driver, 'state'>): boolean =>
+    state.definitions.holdsRecords(home, 'index');
+  young.defineKey('index');
+  const claim = young.claim(op(away, 1), young.put(['index', 1], { slot }));
+  t.true(holdsRecords(young));
+  young.commit([completing(claim)]);
+  const cut = new SnapshotCut(young.state);
+  const chunks: Uint8Array[] = [];
+  for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) chunks.push(chunk.slice());
+  t.false(holdsRecords({ state: loadState(chunks) }));
+  parent.do(close(young));
+  t.truthy(parent.state.definitions.ofTag(home, 'index'));
+  t.false(holdsRecords(parent));
+  t.false(holdsRecords(split(parent, parent.state.family.merges.at(-1))));
 });
