@@ -148,6 +148,7 @@ async function fill(mail: Space, worker: Space): Promise<void> {
 /** Writes jobs that no worker matches, payments that fail for two reasons, and records. */
 async function fillShop(shop: Space, worker: Space): Promise<void> {
   const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => 5_100 + at);
+  await shop.define('stock', { key: 1, unique: true });
   await shop.writeMany([
     ...numbers(18).map((order) => ['ship', order, 'DHL', 'standard']),
     ...numbers(40).map((order) => ['pay', order, { eur: order % 90 }]),

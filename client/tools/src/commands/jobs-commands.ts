@@ -59,7 +59,7 @@ export function addJobsCommands(program: Command): void {
 States:
   ready    can be taken or claimed, unless an order or a limit holds it back (\`tuplet explain\`)
   claimed  a worker has claimed it
-  waiting  waits for other tuples; \`tuplet job ID\` shows for which
+  waiting  waits for other tuples; \`tuplet job\` shows for which
   delayed  becomes ready later: written with a delay, asleep, or pausing before a retry
   dead     has failed too often or permanently; see \`tuplet redrive\` and \`tuplet cancel\`
   handed   taken, but not yet acknowledged

@@ -113,13 +113,15 @@ function tuplesIn({ records, ready, claimed, waiting, delayed, queued }: Kind): 
 /** Number of kinds of records that are listed. */
 const recordsShown = 30;
 
-/** Tuples that stay are no backlog. If no client has ever changed them, their worker may be missing. */
+/** Records are no backlog. Other tuples that stay count as ready, because their worker may be missing. */
 export function Records({ sample: { kinds, stuck } }: { readonly sample: Sample }): JSX.Element {
   const others = kinds.filter(
     (kind) => !stuck.some(({ space, tag }) => space === kind.space && tag === kind.tag),
   );
-  const list = (role: Kind['role'], title: string): JSX.Element | false => {
-    const found = others.filter((kind) => kind.role === role);
+  const list = (areRecords: boolean, title: string): JSX.Element | false => {
+    const found = others.filter(
+      ({ role, records }) => role !== 'job' && records > 0 === areRecords,
+    );
     return (
       found.length > 0 && (
         <p class="records">
@@ -140,8 +142,8 @@ export function Records({ sample: { kinds, stuck } }: { readonly sample: Sample 
   };
   return (
     <>
-      {list('record', 'Records:')}
-      {list('untaken', 'Records, or jobs that no worker has asked for:')}
+      {list(true, 'Records:')}
+      {list(false, 'Records without a unique key, or jobs that no worker has done:')}
     </>
   );
 }
