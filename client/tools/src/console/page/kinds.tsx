@@ -35,6 +35,9 @@ export function Kinds({
               <th scope="col" title="Claimed by a worker">
                 working
               </th>
+              <th scope="col" title="Waiting for other tuples">
+                waiting
+              </th>
               <th scope="col" title="Dead, or waiting for another attempt">
                 failed
               </th>
@@ -80,6 +83,7 @@ function Row({ kind, isStuck }: { readonly kind: Kind; readonly isStuck: boolean
         )}
       </td>
       <Count label="working" count={claimed} link={link('claimed')} />
+      <Count label="waiting" count={kind.waiting} link={link('waiting')} />
       <Count label="failed" name="dead" count={dead + retrying} link={linkTo('failures')} />
       <Count
         label="later"
@@ -102,27 +106,33 @@ function Row({ kind, isStuck }: { readonly kind: Kind; readonly isStuck: boolean
   );
 }
 
+function tuplesIn({ records, ready, claimed, waiting, delayed, queued }: Kind): number {
+  return records + ready + claimed + waiting + delayed + queued;
+}
+
 /** Number of kinds of records that are listed. */
 const recordsShown = 30;
 
-/** Tuples that stay are no backlog. If no client has ever changed them, their worker may be missing. */
+/** Records are no backlog. Other tuples that stay count as ready, because their worker may be missing. */
 export function Records({ sample: { kinds, stuck } }: { readonly sample: Sample }): JSX.Element {
   const others = kinds.filter(
     (kind) => !stuck.some(({ space, tag }) => space === kind.space && tag === kind.tag),
   );
-  const list = (role: Kind['role'], title: string): JSX.Element | false => {
-    const found = others.filter((kind) => kind.role === role);
+  const list = (areRecords: boolean, title: string): JSX.Element | false => {
+    const found = others.filter(
+      ({ role, records }) => role !== 'job' && records > 0 === areRecords,
+    );
     return (
       found.length > 0 && (
         <p class="records">
           <span class="hint">{title}</span>{' '}
-          {found.slice(0, recordsShown).map(({ space, tag, ready, claimed, delayed, queued }) => (
+          {found.slice(0, recordsShown).map((kind) => (
             <a
-              key={`${space} ${tag}`}
+              key={`${kind.space} ${kind.tag}`}
               class="count"
-              href={linkTo('tuples', space, { q: searchFor(tag) })}
+              href={linkTo('tuples', kind.space, { q: searchFor(kind.tag) })}
             >
-              {number(ready + claimed + delayed + queued)} <bdi>{tag}</bdi> in {space}
+              {number(tuplesIn(kind))} <bdi>{kind.tag}</bdi> in {kind.space}
             </a>
           ))}
           {found.length > recordsShown && `and ${number(found.length - recordsShown)} more kinds`}
@@ -132,8 +142,8 @@ export function Records({ sample: { kinds, stuck } }: { readonly sample: Sample 
   };
   return (
     <>
-      {list('record', 'Records:')}
-      {list('untaken', 'Records, or jobs that no worker has asked for:')}
+      {list(true, 'Records:')}
+      {list(false, 'Records without a unique key, or jobs that no worker has done:')}
     </>
   );
 }
