@@ -270,8 +270,8 @@ class Transaction(Queries):
 def _missing(template: Sequence[Any] | None, place: bytes) -> TupletError:
     """Why a run waits. It is raised if the wait times out."""
     text = (
-        f"too few tuples are available for {template!r}: they are missing, claimed, delayed, "
-        "waiting or reserved, or the order or a limit of their definition holds them back"
+        f"too few tuples are available for {template!r}: they are missing, reserved or not ready, "
+        "or the order or a limit of their definition holds them back"
     )
     missing = TupletError("TUPLE_MISSING", text)
     missing.condition, missing._place = template, place

@@ -137,7 +137,7 @@ final class Committer {
             ? "nothing that it has read has changed"
             : "too few tuples are available for "
                 + missing
-                + ": they are missing, claimed, delayed, waiting or reserved, or the order or a"
+                + ": they are missing, reserved or not ready, or the order or a"
                 + " limit of their definition holds them back";
     var text = "the transaction has waited for " + wait.toMillis() + " ms, but " + what;
     throw new TupletException("TUPLE_MISSING", text).about(missing);
