@@ -48,6 +48,7 @@ export class CoordinationGateway {
       answer: (number, answer) => this.#answer(number, answer),
       nowMs: () => world.nowMs,
       ageOfNow: () => world.nowMs,
+      uniqueId: (call) => call,
     };
   }
 

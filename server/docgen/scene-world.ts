@@ -109,6 +109,7 @@ export class SimGroup {
           return (state.appliedIndex + this.pending.length) as LogIndex;
         },
         send: (to, message) => world.fromLeader(this.partition, to, message),
+        sendLocal: () => assert(false, 'no job waits here'),
         merge: () => assert(false, 'no child merges here'),
         sendLeader: (to, message) => world.betweenLeaders(to, message),
         callMemory: new CallMemory(),

@@ -447,10 +447,11 @@ function read${name}Field(reader: Reader, tag: number): ${name} {
     const flat = all.find((member) => member.isFlat);
     const properties = all
       .filter((member) => member !== flat)
-      .map(
-        (member) =>
-          `${doc(member.source.comment)}readonly ${member.name}${option(member.source, 'omit') ? '?' : ''}: ${member.type};\n`,
-      );
+      .map(({ source, name, type }) => {
+        const isOmitted = option(source, 'omit');
+        const orNone = isOmitted && source.repeated ? ' | undefined' : '';
+        return `${doc(source.comment)}readonly ${name}${isOmitted ? '?' : ''}: ${type}${orNone};\n`;
+      });
     const [unused, has] = [
       all.length === 0 ? '_' : '',
       kind === undefined ? '' : `kind: '${kind}'`,

@@ -34,10 +34,10 @@ function forgottenJobs(seen: Seen, { jobs, tuples }: PartitionState): readonly n
       return [];
     const key = { tuple: tuples.idOf(row), revision: wait.revision };
     const asked = seen.partitions.filter((each) => seen.stateOfPartition(each).waits.get(key));
-    // A transaction watches its reads, and has no template here.
-    if (wait.template === '' || wait.isSpread) return asked.length > 0 ? [] : key.tuple;
+    // After `tx.retry`, a job only watches its reads.
+    if (wait.need === undefined) return asked.length > 0 ? [] : key.tuple;
     const { partitions = seen.partitions } = layoutOf(space, seen.map.lineage).placeOfTemplate(
-      templateOf(wait),
+      templateOf(wait.need),
     );
     return partitions.every((each) => asked.some((other) => other === each)) ? [] : key.tuple;
   });

@@ -77,14 +77,12 @@ export function undelivered(
 /** The intents whose transactions have committed. In a restored cluster, all others are aborted (protocol T5). */
 export function committedIntents(groups: readonly GroupRead[]): readonly Intent[] {
   const committed = new Set(
-    undelivered(groups).flatMap(({ resolution, wait, to }) => {
-      if (resolution?.commits) return `${nameOf(resolution.attempt)} in ${to}`;
-      const takenFrom = wait?.kind === 'end' && (wait.hasTaken ? to : wait.takenFrom);
-      return takenFrom ? `${nameOf(wait.job)} in ${takenFrom}` : [];
-    }),
+    undelivered(groups).flatMap(({ resolution, to }) =>
+      resolution?.commits ? `${nameOf(resolution.attempt)} in ${to}` : [],
+    ),
   );
   return groups.flatMap(({ group, intents }) =>
-    intents.filter(({ attempt, wait }) => committed.has(`${nameOf(attempt ?? wait)} in ${group}`)),
+    intents.filter(({ attempt }) => committed.has(`${nameOf(attempt)} in ${group}`)),
   );
 }
 

@@ -36,6 +36,7 @@ import { batches } from '../partition/store/batches.ts';
 import { noRow, type Row } from '../partition/store/rows.ts';
 import { type RowObserver, totalOf } from '../partition/store/tuple-store.ts';
 import { isDropped, rejectionOfFields, spaceDropped } from './context/admission.ts';
+import { queuesOfSpace } from './context/awaiting.ts';
 import type { SpaceConflicts } from './context/conflicts.ts';
 import { LeaderContext } from './context/leader-context.ts';
 import type { LeaderOptions, Settle } from './context/ports.ts';
@@ -57,13 +58,12 @@ import { hasMoved } from './splits/layout-checks.ts';
 import { Limiter } from './splits/limiter.ts';
 import { planSplit } from './splits/plan-split.ts';
 import { Shares } from './splits/shares.ts';
+import { Parts } from './transactions/parts.ts';
 import { TransactionReads } from './transactions/transaction-reads.ts';
 import { Validations } from './transactions/validations.ts';
 import { OutboxMessages } from './tuples/outbox-delivery.ts';
 import { Reads } from './tuples/reads.ts';
 import { Takes } from './tuples/takes.ts';
-import { Parts } from './transactions/parts.ts';
-import { queuesOfSpace } from './context/awaiting.ts';
 import { CallWaiters } from './waiters/call-waiters.ts';
 import { JobWaiters } from './waiters/job-waiters.ts';
 import { WaitingTransactions } from './waiters/waiting-transactions.ts';
@@ -379,8 +379,14 @@ export class Leader implements RowObserver {
     const calls = this.#takes.count + this.#admission.parkedCount;
     const others =
       this.#sweeps.count + this.#mutations.coordinator.count + outbox.receivers().length;
-    const needsTicks =
-      [this.#context, this.#limiter, this.#transactionReads, this.#waiters, this.#jobWaiters, this.#wakeUps].some((part) => part.needsTicks);
+    const needsTicks = [
+      this.#context,
+      this.#limiter,
+      this.#transactionReads,
+      this.#waiters,
+      this.#jobWaiters,
+      this.#wakeUps,
+    ].some((part) => part.needsTicks);
     return known + home + calls + others === 0 && !needsTicks;
   }
 

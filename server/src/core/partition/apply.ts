@@ -38,9 +38,6 @@ import { resolve } from './jobs/effects.ts';
 import {
   admitsTake,
   buryJobs,
-  waitAgain,
-  waitExists,
-  wakeJob,
   cancelJob,
   claimJob,
   confirmTake,
@@ -51,6 +48,9 @@ import {
   keepOrigin,
   loseClaim,
   returnTuples,
+  waitAgain,
+  waitExists,
+  wakeJob,
 } from './jobs/job-life.ts';
 import { jobWork } from './jobs/job-work.ts';
 import { removeLost } from './jobs/lost-tuples.ts';
@@ -344,9 +344,7 @@ function applyReader(state: PartitionParts, command: ReaderCommand): Outcome {
     const reader = state.readers.get(space, change.name);
     if (reader?.options.id !== change.id) return { kind: 'done' };
     if (partition !== state.partition) state.outbox.add(partition, { space, tuples });
-    else
-      for (const tuple of forward(state, { space, tuples }))
-        writeTuple(state, space, tuple);
+    else for (const tuple of forward(state, { space, tuples })) writeTuple(state, space, tuple);
   }
   // The counter of sessions never repeats a number, not even after a restore.
   state.readers.apply(command, () => nextSession(state));

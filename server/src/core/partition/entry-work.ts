@@ -45,10 +45,11 @@ export function callWork(state: GridParts, command: Command): number {
     case 'cancel':
     case 'renew':
     case 'hand':
-    case 'match':
+    case 'wait-again':
       return 0;
     // These must not be rejected. They handle one batch, and leave the rest to later entries.
     case 'abort':
+    case 'bury':
     case 'change-jobs':
     case 'define':
     case 'deliver':
@@ -60,6 +61,7 @@ export function callWork(state: GridParts, command: Command): number {
     case 'reader':
     case 'receipt':
     case 'remove-done':
+    case 'wake':
       return 0;
     // The leader has limited the size of a child.
     case 'close':
@@ -162,7 +164,7 @@ function claimWork(state: GridParts, space: SpaceId, claim: SettledClaim): numbe
 }
 
 /** The work of a message from another partition. */
-export function messageWork(state: GridParts, { tuples, resolution, wait }: OutboxMessage): number {
+export function messageWork(state: GridParts, { tuples, resolution }: OutboxMessage): number {
   const effects = (resolution && state.intents.get(resolution.attempt)?.effects) ?? [];
   return (
     sum(

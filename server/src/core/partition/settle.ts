@@ -15,12 +15,12 @@ import type { SettledResult } from '../../schema/gen/results.ts';
 import type { GridParts } from './grid/definitions.ts';
 import { resolve } from './jobs/effects.ts';
 import {
-  isWaiting,
   beginWait,
   canRevive,
   failJob,
   forgetTake,
   interruption,
+  isWaiting,
   keepStep,
   redriveWait,
   releaseJob,

@@ -2,11 +2,11 @@
  * Decides whether a client has the rights for a call, including those that depend on the contents
  * of the request.
  */
-import { allNeeds } from '../../core/partition/jobs/wait-table.ts';
-import type { Place } from '../../schema/gen/log.ts';
+
 import { type Right, rights } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import { requestUserBytes } from '../../base/limits.ts';
+import { allNeeds } from '../../core/partition/jobs/wait-table.ts';
 import type { Failure } from '../../node/router/failure.ts';
 import { SessionOwner } from '../../node/router/kinds/session-owner.ts';
 import type {
@@ -16,6 +16,7 @@ import type {
   SpaceRef,
 } from '../../node/router/request.ts';
 import type { Account } from '../../node/router/user-account.ts';
+import type { Place } from '../../schema/gen/log.ts';
 import { hashOf } from './admin-tokens.ts';
 import { type MethodName, rules } from './method-rights.ts';
 import { covers, type Permissions } from './users-and-roles.ts';

@@ -78,8 +78,16 @@ export function permittedRequestOf(
     return request;
   // T10, T11: a user who can only read must not abort writers, or keep them waiting.
   const readOnlyUser = caller.permissions.user;
-  const transaction = { ...request.transaction, age: undefined, conflicts: 0, place: undefined, readOnlyUser };
-  return request.kind === 'read' ? { ...request, transaction, willWait: false } : { ...request, transaction };
+  const transaction = {
+    ...request.transaction,
+    age: undefined,
+    conflicts: 0,
+    place: undefined,
+    readOnlyUser,
+  };
+  return request.kind === 'read'
+    ? { ...request, transaction, willWait: false }
+    : { ...request, transaction };
 }
 
 /** Health checks need no credentials, because load balancers and Kubernetes send none. */

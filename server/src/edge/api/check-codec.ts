@@ -1,11 +1,17 @@
 /** Encodes and decodes the checks and places of transactions. Clients only pass them on. */
-import { numberOf, type Value } from '@tuplet/proto';
+import { manyMax, numberOf, type Value } from '@tuplet/proto';
 import { keptNeedsMax } from '../../base/limits.ts';
-import { allNeeds } from '../../core/partition/jobs/wait-table.ts';
-import { type Need, type Place, readPlace, writePlace } from '../../schema/gen/log.ts';
-import { manyMax } from '@tuplet/proto';
 import { decodeMessage, encodeMessage } from '../../base/wire-fields.ts';
-import { type ReadId, readCheck, writeCheck } from '../../schema/gen/log.ts';
+import { allNeeds } from '../../core/partition/jobs/wait-table.ts';
+import {
+  type Need,
+  type Place,
+  type ReadId,
+  readCheck,
+  readPlace,
+  writeCheck,
+  writePlace,
+} from '../../schema/gen/log.ts';
 import { checkSize, reject } from './rejected.ts';
 
 /** All checks of a transaction can name this many reads. A check has one for each partition that it depends on. */
@@ -55,7 +61,11 @@ export function decodePlace(bytes: Uint8Array, field: string): Place | undefined
   } catch {
     // Rejected below.
   }
-  return reject('REQUEST_INVALID', field, 'is not a place; pass the `place` of an answer unchanged');
+  return reject(
+    'REQUEST_INVALID',
+    field,
+    'is not a place; pass the `place` of an answer unchanged',
+  );
 }
 
 function isValid({ template, count, takes, amount }: Need): boolean {

@@ -28,7 +28,11 @@ export function commitOf(
   const transaction = transactionOf(message.transaction);
   const hasWait = transaction.reads.length > 0 || transaction.place !== undefined;
   if (awaitConflict && (transaction.changes.length > 0 || !hasWait))
-    reject('REQUEST_INVALID', 'await_conflict', 'needs a transaction with checks or a place, and no changes');
+    reject(
+      'REQUEST_INVALID',
+      'await_conflict',
+      'needs a transaction with checks or a place, and no changes',
+    );
   const waitMs = wait === null ? (awaitConflict ? Infinity : 0) : durationMs(wait, 'wait', 0);
   if (waitMs > 0 && !awaitConflict) reject('REQUEST_INVALID', 'wait', 'needs `await_conflict`');
   return {
@@ -108,7 +112,12 @@ function changeOf(
     case 'increment': {
       const { template, fieldIndex, delta, willWait } = change.value;
       if (willWait)
-        checkSize(`${at}.template`, template?.length ?? 0, [0, transactionTemplateBytesMax], 'bytes');
+        checkSize(
+          `${at}.template`,
+          template?.length ?? 0,
+          [0, transactionTemplateBytesMax],
+          'bytes',
+        );
       return {
         kind: 'increment',
         template: required(template, `${at}.template`),

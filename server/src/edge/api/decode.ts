@@ -42,11 +42,10 @@ import type {
   States,
   TakeRequest,
 } from '../../node/router/request.ts';
-import { shortened } from '../../node/router/request.ts';
+import { shortened, waitOfTransaction } from '../../node/router/request.ts';
 import { textLengthMax } from '../../node/schedules/schedule.ts';
 import type { JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { describeRejection } from '../../schema/rejections.ts';
-import { waitOfTransaction } from '../../node/router/request.ts';
 import { decodeChecks, decodePlace } from './check-codec.ts';
 import {
   checkedWaitCount,
@@ -315,7 +314,14 @@ function readOf(message: contract.ReadRequest, space: SpaceRef): Request {
     if (willWait && !forTake && limit > 1)
       reject('REQUEST_INVALID', 'will_wait', 'needs `for_take`, or a limit of 1');
     const transaction = searchingTransaction(message);
-    return { ...read, max: forTake ? max : allMax, waitMs: 0, transaction, takes: forTake, willWait };
+    return {
+      ...read,
+      max: forTake ? max : allMax,
+      waitMs: 0,
+      transaction,
+      takes: forTake,
+      willWait,
+    };
   }
   if (willWait) reject('REQUEST_INVALID', 'will_wait', 'needs `transaction`');
   if (forTake) reject('REQUEST_INVALID', 'for_take', 'needs `transaction`; or call Take');
@@ -507,7 +513,10 @@ function waitOf(wait: contract.Wait, path: string): RequestedWait {
   if (checks.length + place.length > 0) {
     if (name !== '' || (template ?? timeout ?? until) !== null)
       reject('REQUEST_INVALID', `${path}.checks`, 'cannot be combined with any field but `place`');
-    return waitOfTransaction(decodeChecks(checks, `${path}.checks`), decodePlace(place, `${path}.place`));
+    return waitOfTransaction(
+      decodeChecks(checks, `${path}.checks`),
+      decodePlace(place, `${path}.place`),
+    );
   }
   if ((template ?? timeout ?? until) === null)
     reject('REQUEST_INVALID', path, 'needs `template`, `timeout`, `until`, `checks` or `place`');

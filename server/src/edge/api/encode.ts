@@ -45,7 +45,10 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
     case 'read': {
       const nextPageToken = answer.kind === 'found' ? answer.cursor : undefined;
       const place = answer.kind === 'found' ? encodePlace(answer.place) : undefined;
-      return { kind, value: { found: foundIn(answer), nextPageToken, check: checkOf(answer), place } };
+      return {
+        kind,
+        value: { found: foundIn(answer), nextPageToken, check: checkOf(answer), place },
+      };
     }
     case 'take':
       return { kind, value: { found: foundIn(answer) } };
@@ -206,7 +209,9 @@ function jobOf(job: JobInfo, { id, writtenAtMs: sinceMs }: StoredTuple): contrac
     begunSteps: steps.filter(({ isOpen }) => isOpen).map(({ name }) => name),
     ending: reason === undefined ? undefined : { cause: causeNumbers[cause], reason },
     waitFor: wait && !hasTurn ? { name: wait.name, ...(need && encodeStepWait(need)) } : undefined,
-    place: hasTurn ? encodePlace(need && { owner: id, isJob: true, priority, sinceMs, need, kept }) : undefined,
+    place: hasTurn
+      ? encodePlace(need && { owner: id, isJob: true, priority, sinceMs, need, kept })
+      : undefined,
     batchMax,
     canEnd: job.canEnd,
     replaced: job.isReplaced,

@@ -64,8 +64,9 @@ import { WindDown } from './wind-down.ts';
 export interface PartitionHooks {
   /** Sends an answer to a router. It leaves at the end of the turn. */
   readonly send: (to: RouterId, message: FromLeader) => void;
-  /** Sends a message to the leader of another partition, which handles it in a later turn. */
+  /** Sends a message to this node's router. */
   readonly sendLocal: (message: FromLeader) => void;
+  /** Sends a message to the leader of another partition, which handles it in a later turn. */
   readonly sendLeader: (to: PartitionId, message: BetweenLeaders) => void;
   readonly room: Pick<FullNode, 'fullFor' | 'mayGetRoom' | 'usedReserveBytes' | 'doneBytesMax'>;
   readonly memoryText?: LeaderPorts['memoryText'];

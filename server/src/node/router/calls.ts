@@ -4,11 +4,11 @@ import { type CallId, type PartitionId, partitionOf, type SessionId } from '../.
 import { descendants, rootOf } from '../../core/cluster/lineage.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
 import { stateNumbers } from '../../core/partition/store/rows.ts';
+import { toByteString } from '../../schema/fields.ts';
 import type { Call, CallPorts } from './call.ts';
 import { afterFieldChecks } from './check-fields.ts';
 import { cursorInvalid, decodePageCursor, queryFingerprint } from './cursors.ts';
 import { bindToSpace } from './digest.ts';
-import { toByteString } from '../../schema/fields.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
 import { type Arranger, arrangeCall } from './kinds/arrange-call.ts';
 import { changeCall } from './kinds/change-plans.ts';
@@ -25,10 +25,10 @@ import { SweepCall, type SweepPlan } from './kinds/sweep.ts';
 import { WatchClaimCall } from './kinds/watch-claim.ts';
 import { atomically, getInOnePartition, readAcross } from './procedures/atomic-reads.ts';
 import { define } from './procedures/define.ts';
+import { finishStep } from './procedures/finish-step.ts';
 import { OwnTransaction } from './procedures/own-transaction.ts';
 import { createReader, listReaders, removeReader } from './procedures/readers.ts';
 import { deleteSchedule, setSchedule } from './procedures/schedules.ts';
-import { finishStep } from './procedures/finish-step.ts';
 import { takeAcross } from './procedures/take-across.ts';
 import type {
   AcknowledgeRequest,

@@ -14,6 +14,7 @@ import type {
   TimestampMs,
   TupleId,
 } from '../../base/ids.ts';
+import { bytesOfNeeds } from '../../core/partition/jobs/wait-table.ts';
 import type {
   DefinitionsAnswer,
   Order,
@@ -46,7 +47,6 @@ import type {
   TupleState,
   WrittenTuple,
 } from '../../schema/gen/results.ts';
-import { bytesOfNeeds } from '../../core/partition/jobs/wait-table.ts';
 import type { Failure } from './failure.ts';
 
 /** Identifies the operation. The router adds the space to a request id. */
@@ -338,8 +338,19 @@ export interface RequestedWait
   readonly place?: Place | undefined;
 }
 /** The wait of a job whose transaction cannot continue. */
-export function waitOfTransaction(reads: readonly ReadId[], place: Place | undefined): RequestedWait {
-  return { kind: 'wait', name: '', template: undefined, count: 0, timeoutMs: undefined, reads, place };
+export function waitOfTransaction(
+  reads: readonly ReadId[],
+  place: Place | undefined,
+): RequestedWait {
+  return {
+    kind: 'wait',
+    name: '',
+    template: undefined,
+    count: 0,
+    timeoutMs: undefined,
+    reads,
+    place,
+  };
 }
 
 /** Finishes the step that a job waits in. Only the node itself asks for that. */

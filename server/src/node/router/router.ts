@@ -25,6 +25,7 @@ import { messageBytes } from '../../core/partition-leader/context/message-bytes.
 import type { FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Call } from './call.ts';
 import { type CallMaker, makeCall } from './calls.ts';
+import { digestOf } from './digest.ts';
 import { aborted, type Failure, isFailure, noLeader, noMapLeader, partlyDone } from './failure.ts';
 import type { Arranger } from './kinds/arrange-call.ts';
 import { MapLookupCall } from './kinds/map-lookup-call.ts';
@@ -32,10 +33,9 @@ import { NodeSessions } from './kinds/node-sessions.ts';
 import { ProcedureCall, ProcedureSteps } from './kinds/procedure.ts';
 import { SearchCall } from './kinds/reading.ts';
 import type { SessionOwner } from './kinds/session-owner.ts';
-import { digestOf } from './digest.ts';
-import { failureOfStep } from './procedures/finish-step.ts';
 import { LeaderChanges } from './leader-changes.ts';
 import { noWait, type OpenCall, OpenCalls, type WaitingGroup } from './open-calls.ts';
+import { failureOfStep } from './procedures/finish-step.ts';
 import {
   type Answer,
   type AnswerListener,

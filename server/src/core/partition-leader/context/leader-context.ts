@@ -216,7 +216,10 @@ export class LeaderContext {
     locks.verify((taker) => reservations.has(taker));
     queues.verify();
     const isAnyWaiting = unadmitted + parked.count + searches.count > 0 || parked.hasResumed;
-    assert(isAnyWaiting || this.#kept.size === 0, 'requests that no longer wait must need no memory');
+    assert(
+      isAnyWaiting || this.#kept.size === 0,
+      'requests that no longer wait must need no memory',
+    );
   }
 
   /** Sends an answer to the call's router. */

@@ -1,11 +1,11 @@
 /** Estimates the size of a message, and the memory that it needs while it waits. */
 
-import { bytesOfNeeds } from '../../partition/jobs/wait-table.ts';
 import type { Template } from '@tuplet/proto';
 import type { CallUse, Charge } from '../../../base/call-memory.ts';
 import { noSpace, type SpaceId } from '../../../base/ids.ts';
 import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { PartChange, SettledClaim } from '../../../schema/gen/log.ts';
+import { bytesOfNeeds } from '../../partition/jobs/wait-table.ts';
 
 /** Fixed overhead of a message, in bytes. */
 const overheadBytes = 512;

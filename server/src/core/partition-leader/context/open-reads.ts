@@ -13,7 +13,12 @@ import type { TupleState } from '../../../schema/gen/results.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
-import { type IndexEntry, placesBytes, type Waiting, WaitingIndex } from '../search/waiting-index.ts';
+import {
+  type IndexEntry,
+  placesBytes,
+  type Waiting,
+  WaitingIndex,
+} from '../search/waiting-index.ts';
 import type { Reservation, Scope } from '../wait-queue/reservations.ts';
 import type { LeaderContext } from './leader-context.ts';
 
@@ -228,7 +233,11 @@ export class OpenReads implements RowObserver {
    * Q8: ends the reservations of these reads, and calls `onChanged` once, when one has changed. Its argument is the
    * tuple that has done so, or 0. Returns a way to stop.
    */
-  watch(space: SpaceId, ids: readonly ReadId[], onChanged: (cause: TupleId | 0) => void): () => void {
+  watch(
+    space: SpaceId,
+    ids: readonly ReadId[],
+    onChanged: (cause: TupleId | 0) => void,
+  ): () => void {
     const { charges, parked, nowMs } = this.#context;
     let reads = this.allOf(space, ids);
     if (reads?.some(({ hasNewStates }) => hasNewStates)) reads = undefined;

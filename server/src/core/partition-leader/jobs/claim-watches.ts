@@ -53,7 +53,8 @@ export class ClaimWatches implements RowObserver {
       const { state, ports } = this.#context;
       // T4: an intent can belong to a completion that has already committed.
       const intent = state.intents.changerOf(state.tuples.rowIn(message.space, tuple));
-      awaitIntents(this.#context, 
+      awaitIntents(
+        this.#context,
         intent ? [intent] : [],
         Number.POSITIVE_INFINITY,
         // Confirm the leadership first: a newer leader may have a later state of the claim.

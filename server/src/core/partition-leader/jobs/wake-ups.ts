@@ -72,7 +72,16 @@ export class WakeUps {
       const job = keyOfWait(state, row, wait);
       const [space, sinceMs] = [tuples.rows.space(row), tuples.rows.writtenAtMs(row)];
       this.#attempts.set(job.tuple, { job, endMs: nowMs + stepMsMax });
-      ports.sendLocal({ kind: 'step-due', call: noCall, partition, epoch, space, job, wait, sinceMs });
+      ports.sendLocal({
+        kind: 'step-due',
+        call: noCall,
+        partition,
+        epoch,
+        space,
+        job,
+        wait,
+        sinceMs,
+      });
     }
   }
 

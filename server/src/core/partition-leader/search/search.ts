@@ -1,15 +1,14 @@
 /** A search that can continue over several turns, while its tuples change. */
-import type { Template } from '@tuplet/proto';
+import type { FieldPath, Template } from '@tuplet/proto';
 import { FieldOffsets, MATCHES, matching } from '@tuplet/proto';
-import { numberIn, numberInScanned } from '../../partition/store/numbers.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { ExactSum } from '../../../base/sum.ts';
 import type { Order, PartialSum, Position, SearchPlan } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import { numberIn, numberInScanned } from '../../partition/store/numbers.ts';
 import { comparePositions } from '../../partition/store/order.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
-import type { TupleStore } from '../../partition/store/tuple-store.ts';
 import { rowBytes, work } from './comparison-budget.ts';
 import { FirstMatches } from './first-matches.ts';
 import type { IndexChoice } from './index-choice.ts';

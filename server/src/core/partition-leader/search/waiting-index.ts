@@ -170,7 +170,11 @@ export class WaitingIndex<W extends Waiting> {
     if (waiting.entry === undefined) return;
     const { space } = waiting.entry.bucket;
     const shapes = this.#spaces.get(space);
-    for (let entry: IndexEntry | undefined = waiting.entry; entry !== undefined; entry = entry.other) {
+    for (
+      let entry: IndexEntry | undefined = waiting.entry;
+      entry !== undefined;
+      entry = entry.other
+    ) {
       const { bucket } = entry;
       bucket.remove(entry);
       if (bucket.first === undefined) bucket.buckets.delete(bucket.hash);
@@ -226,7 +230,8 @@ export class WaitingIndex<W extends Waiting> {
     if (matching.bytes < work.comparedEnd) return true;
     if (this.#skippedEnds.get(shapes) === work.comparedEnd) return false;
     this.#skippedEnds.set(shapes, work.comparedEnd);
-    for (const { buckets } of shapes.values()) for (const bucket of buckets.values()) this.#skip(bucket);
+    for (const { buckets } of shapes.values())
+      for (const bucket of buckets.values()) this.#skip(bucket);
     return false;
   }
 

@@ -253,6 +253,7 @@ export class TestingPartition {
       merge: () => assert(false, 'no child merges here'),
       send: (to, message) =>
         (message.kind === 'pass' ? this.passes : this.said).push({ to, message }),
+      sendLocal: () => undefined,
       sendLeader: (to, message) => this.between.push({ to, message }),
       full: () => this.full,
       usedReserveBytes: () => this.usedReserveBytes,

@@ -203,7 +203,12 @@ export class Parts {
   }
 
   /** Undefined if the part waits. */
-  #verdict(request: PartRequest, visitor: Visitor, planned: Planned, next: Next): ReadyPart | Refusal | undefined {
+  #verdict(
+    request: PartRequest,
+    visitor: Visitor,
+    planned: Planned,
+    next: Next,
+  ): ReadyPart | Refusal | undefined {
     const { state, openReads, parked, nowMs } = this.#context;
     const { space, place } = request;
     // Its entry would have no effect, again and again.

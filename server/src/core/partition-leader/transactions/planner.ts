@@ -101,9 +101,7 @@ class Planner {
       const invalid = each.action.kind === 'increment' && this.#checkIncrement(each.action);
       if (invalid) return { kind: 'veto', rejection: { ...invalid, position: each.position } };
       const change =
-        each.action.kind === 'increment'
-          ? this.#withTarget(plan, each, each.action)
-          : each;
+        each.action.kind === 'increment' ? this.#withTarget(plan, each, each.action) : each;
       if (change === 'searches') return change;
       if (change !== each && change !== undefined)
         work += partWork(state, { space, changes: [change] });
@@ -190,7 +188,8 @@ class Planner {
     const isPreferred = (row: Row): boolean =>
       (!tuples.rows.isClaimed(row) || plan.draftOf(row) !== undefined) &&
       (prefers?.(row, action) ?? true);
-    const isFree = (row: Row): boolean => isMatch(row) && (isForRead || hasReads || isPreferred(row));
+    const isFree = (row: Row): boolean =>
+      isMatch(row) && (isForRead || hasReads || isPreferred(row));
     const free = rows.find(isFree);
     if (free !== undefined) return { ...change, target: tuples.idOf(free) };
     // "No match" must be true now, and not only when an earlier search ended.

@@ -211,12 +211,7 @@ export class TransactionReads {
 
   #afterIntents(call: PendingRead, intents: readonly Intent[]): void {
     const giveUp = (): void => this.#fail(call, lockedTooLong);
-    awaitIntents(this.#context, 
-      intents,
-      call.transaction.age,
-      () => this.#plan(call),
-      giveUp,
-    );
+    awaitIntents(this.#context, intents, call.transaction.age, () => this.#plan(call), giveUp);
   }
 
   #intentsChanging(space: SpaceId, { tuples, absentHashes, templates }: ReadSet): Intent[] {
@@ -297,7 +292,9 @@ export class TransactionReads {
     // If its own changes decide what it finds, only it can know what it waits for. So it waits for any change.
     const canQueue = call.transaction.willWait && !this.#changesAny(plan, withoutBounds(template));
     const isPromised = (row: Row): boolean =>
-      canQueue === true && this.#waiters.count > 0 && this.#waiters.isPromised(call.visitor, row, template);
+      canQueue === true &&
+      this.#waiters.count > 0 &&
+      this.#waiters.isPromised(call.visitor, row, template);
     // With an order, it must not get a later match instead.
     const filter = (row: Row): boolean =>
       order !== undefined || !canQueue || !this.#isMatch(row, template) || !isPromised(row);
@@ -329,7 +326,9 @@ export class TransactionReads {
 
   /** Whether the transaction has changed a stored match. */
   #changesAny({ drafts }: Plan, template: Template): boolean {
-    return drafts.some(({ row }) => row !== noRow && this.#context.state.tuples.matches(row, template));
+    return drafts.some(
+      ({ row }) => row !== noRow && this.#context.state.tuples.matches(row, template),
+    );
   }
 
   /**
@@ -341,7 +340,9 @@ export class TransactionReads {
     const { visitor, transaction, space } = call;
     const isAhead = aheadOf(visitor);
     const isInTheWay = (each: Reservation): boolean =>
-      each !== call.reservation && isAhead(each) && (transaction.conflicts > 0 || each.waiter?.takes === false);
+      each !== call.reservation &&
+      isAhead(each) &&
+      (transaction.conflicts > 0 || each.waiter?.takes === false);
     const mayWait = transaction.conflicts > 0 || (transaction.willWait && !visitor.isServed);
     const ahead = mayWait ? reservations.onSame(space, found, isInTheWay) : undefined;
     if (ahead === undefined) return false;
@@ -446,7 +447,8 @@ export class TransactionReads {
       filter: isUnchanged,
       choose: (known) => choose(finder.knowing(known)),
     });
-    const isInTheWay = (row: Row): boolean => !finder.isReserved(row, query) && !finder.isUnlocked(row);
+    const isInTheWay = (row: Row): boolean =>
+      !finder.isReserved(row, query) && !finder.isUnlocked(row);
     const done = (): void => {
       const { choice } = search;
       const rows = order ? search.rows.filter((row) => !queues.isHeldBack(row)) : [];
@@ -534,7 +536,8 @@ export class TransactionReads {
     if (call.transaction.handsOver || state.jobs.count === 0) return false;
     const ending = found.filter((id) => !canBeTaken(state, state.tuples.rowOf(id)));
     const [tuples] = batches(limits, ending, (id) => jobsWork(state, [id]));
-    if (tuples !== undefined) this.#context.propose({ kind: 'bury', tuples }, () => this.#plan(call));
+    if (tuples !== undefined)
+      this.#context.propose({ kind: 'bury', tuples }, () => this.#plan(call));
     return tuples !== undefined;
   }
 
@@ -611,10 +614,15 @@ export class TransactionReads {
   }
 
   /** A3: after an outage, the delay of a match can be over although no entry has ended it yet. */
-  #hasOverdueDelays({ transaction: { place, procedure, willWait }, arrivalMs }: PendingRead): boolean {
+  #hasOverdueDelays({
+    transaction: { place, procedure, willWait },
+    arrivalMs,
+  }: PendingRead): boolean {
     const { state, ports, nowMs } = this.#context;
     const isLastSearch = place?.isJob === true && procedure !== undefined && !willWait;
-    return isLastSearch && state.tuples.deadlines.nextMs <= ports.timestampMs() - (nowMs - arrivalMs);
+    return (
+      isLastSearch && state.tuples.deadlines.nextMs <= ports.timestampMs() - (nowMs - arrivalMs)
+    );
   }
 
   /** G4: a take must use a new share at once, because the limiter soon gives it to other partitions. */
@@ -629,7 +637,10 @@ export class TransactionReads {
     const taker = locks.takerOf(tuple);
     // T10: otherwise two transactions could each have what the other one needs.
     const givesWay =
-      reservations.has(taker) && taker.age > 0 && !aheadOf(call.visitor)(taker) && reservations.end(taker);
+      reservations.has(taker) &&
+      taker.age > 0 &&
+      !aheadOf(call.visitor)(taker) &&
+      reservations.end(taker);
     // At once, or the wait queue would reserve the tuple again.
     if (givesWay) this.#plan(call);
     else parked.park(tuple, () => this.#plan(call));

@@ -97,12 +97,7 @@ export class Changes {
     else if (intent !== undefined) {
       const { age = ageOfNow(this.#context) } = sent;
       const giveUp = (): void => this.reject(sent, lockedTooLong);
-      awaitIntents(this.#context, 
-        [intent],
-        age,
-        () => this.#decide({ ...sent, age }),
-        giveUp,
-      );
+      awaitIntents(this.#context, [intent], age, () => this.#decide({ ...sent, age }), giveUp);
     } else this.retry(sent);
   }
 

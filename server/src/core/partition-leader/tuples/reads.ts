@@ -148,7 +148,8 @@ export class Reads implements RowObserver {
     if (intents.length === 0) run();
     else if (noRoom !== undefined) fail(noRoom);
     else
-      awaitIntents(this.#context, 
+      awaitIntents(
+        this.#context,
         intents,
         Number.POSITIVE_INFINITY,
         after(run),
@@ -342,7 +343,9 @@ export class Reads implements RowObserver {
     if (intents.length === 0) return false;
     waiting.hasAwaitedIntents = true;
     if (this.#wait(waiting))
-      awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, () => this.#awake.add(waiting));
+      awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, () =>
+        this.#awake.add(waiting),
+      );
     return true;
   }
 

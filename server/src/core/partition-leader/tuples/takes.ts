@@ -47,7 +47,7 @@ import { Finder, type Found, judgeForTake } from './finder.ts';
 import { LaterStages } from './pipeline-stages.ts';
 import { isByAge, rankOf } from './rank.ts';
 import { TakeSearch } from './take-search.ts';
-import { nextStates, noTuples, WaitingTake, type WaiterState, WaitingTakes } from './waiter.ts';
+import { nextStates, noTuples, type WaiterState, WaitingTake, WaitingTakes } from './waiter.ts';
 
 /**
  * An offer lasts at least this long, in ms (protocol W3). Much longer than a usual round trip.
@@ -326,7 +326,12 @@ export class Takes implements Service<WaitingTake> {
     const { queues, isDefining, waitQueue } = this.#context;
     if (waitQueue.count === 0 || isDefining || queues.mayHoldBack(space, bytes)) return undefined;
     const waiter = waitQueue.firstFor(space, bytes);
-    if (!(waiter instanceof WaitingTake) || !waiter.isDirect || waiter.query.min > 1 || waiter.isDue)
+    if (
+      !(waiter instanceof WaitingTake) ||
+      !waiter.isDirect ||
+      waiter.query.min > 1 ||
+      waiter.isDue
+    )
       return undefined;
     // A later tuple of the entry may be the better one.
     const { order, template } = waiter.query;

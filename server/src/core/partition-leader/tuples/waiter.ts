@@ -140,7 +140,10 @@ export class WaitingTakes {
     return this.#count;
   }
 
-  get({ session, sequence }: Pick<SessionOperation, 'session' | 'sequence'>): WaitingTake | undefined {
+  get({
+    session,
+    sequence,
+  }: Pick<SessionOperation, 'session' | 'sequence'>): WaitingTake | undefined {
     return this.#sessions.get(session)?.get(sequence);
   }
 

@@ -2,8 +2,8 @@
 import type { WriteChange } from '../../../schema/gen/coordination.ts';
 import type { HandOver, NewTuple } from '../../../schema/gen/log.ts';
 import { footprintOfWrites } from '../../partition/transactions/commit.ts';
-import { aheadOf } from '../wait-queue/reservations.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { aheadOf } from '../wait-queue/reservations.ts';
 import { ageOfNow, type Changes, type SentChange } from './changes.ts';
 import type { Takes } from './takes.ts';
 import type { WaitingTake } from './waiter.ts';

@@ -146,7 +146,8 @@ export class Reservations {
   }
 
   tick(nowMs: number): void {
-    for (const reservation of this.#all) if (reservation.endMs <= nowMs) this.end(reservation, true);
+    for (const reservation of this.#all)
+      if (reservation.endMs <= nowMs) this.end(reservation, true);
   }
 
   /** The reservations of woken increments on a record, the oldest first. */

@@ -124,7 +124,8 @@ export class WaitQueue {
     // A waiter that needs several must see the whole delivery before a later one gets a part of it.
     if (this.#needingSeveral.size > 0)
       for (const tuple of distinct)
-        for (const lane of this.lanesFor(this.#context.state.tuples.rowOf(tuple))) lane.lacking -= 1;
+        for (const lane of this.lanesFor(this.#context.state.tuples.rowOf(tuple)))
+          lane.lacking -= 1;
     for (const tuple of distinct) this.offer(tuple);
   }
 
@@ -138,7 +139,8 @@ export class WaitQueue {
     let passed: Set<Lane> | undefined;
     let blocked: Demand = 0n;
     const isNext = (lane: Lane): boolean => {
-      if (passed?.has(lane) || (blocked !== 0n && (blocked & lane.head.demand) !== 0n)) return false;
+      if (passed?.has(lane) || (blocked !== 0n && (blocked & lane.head.demand) !== 0n))
+        return false;
       const verdict = lane.head.service.judge(lane.head, row);
       return verdict !== 'none' && (isStrict || verdict !== 'lacks');
     };

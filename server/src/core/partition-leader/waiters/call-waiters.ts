@@ -78,7 +78,8 @@ export class CallWaiters implements Alarm {
   }
 
   dropRouter(router: RouterId): void {
-    for (const { from, call } of this.#callers.values()) if (from === router) this.cancel(from, call);
+    for (const { from, call } of this.#callers.values())
+      if (from === router) this.cancel(from, call);
   }
 
   ring(waiter: TransactionWaiter): void {

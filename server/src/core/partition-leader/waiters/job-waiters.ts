@@ -80,7 +80,12 @@ export class JobWaiters implements Alarm {
 
   #enter(wait: WaitRequest, isInherited: boolean): void {
     const { job, space, need, kept, priority, sinceMs, fairKey, group, runMs } = wait;
-    const { serial, priority: urgency } = rankOfPlace({ owner: job.tuple, isJob: true, priority, sinceMs });
+    const { serial, priority: urgency } = rankOfPlace({
+      owner: job.tuple,
+      isJob: true,
+      priority,
+      sinceMs,
+    });
     const waiter = this.#waiters.create({
       space,
       owner: job.tuple,
@@ -143,7 +148,8 @@ export class JobWaiters implements Alarm {
     for (const job of jobs) {
       const space = this.#context.state.waits.get(job)?.space;
       const waiter = space && this.#waiters.get(space, job.tuple);
-      if (waiter && this.#unconfirmed.get(waiter)?.job.revision === job.revision) this.#unconfirmed.delete(waiter);
+      if (waiter && this.#unconfirmed.get(waiter)?.job.revision === job.revision)
+        this.#unconfirmed.delete(waiter);
     }
   }
 
@@ -165,7 +171,8 @@ export class JobWaiters implements Alarm {
     for (const wake of this.#unsent) {
       wake.againAtMs = nowMs + askAgainMs * 2 ** Math.min(wake.sendings, doublingsMax);
       wake.sendings += 1;
-      for (const to of ports.map.lineage.holdersOfClaim(wake.job) ?? []) targets.push([to, wake.job]);
+      for (const to of ports.map.lineage.holdersOfClaim(wake.job) ?? [])
+        targets.push([to, wake.job]);
     }
     this.#unsent = [];
     for (const [to, all] of groupBy(targets, ([partition]) => partition))

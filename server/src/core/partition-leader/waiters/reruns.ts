@@ -1,8 +1,8 @@
 /** Wakes the waiting transactions whose reads have changed (protocol Q8). They get no reservation. */
 import { Fifo } from '@tuplet/proto';
 import type { TupleId } from '../../../base/ids.ts';
-import { hasEarlierTurn } from '../wait-queue/wait-queue.ts';
 import { compareRanked } from '../search/ranked-list.ts';
+import { hasEarlierTurn } from '../wait-queue/wait-queue.ts';
 import type { TransactionWaiter } from './transaction-waiter.ts';
 
 /** The first of those that retry has this much time to commit before the others are woken, in ms. */

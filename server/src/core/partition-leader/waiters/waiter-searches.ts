@@ -26,7 +26,10 @@ interface Sliced {
 
 /** Tells a set of tuples from the other sets that a waiter may see. */
 export function fingerprintOf(tuples: readonly TupleId[]): number {
-  return tuples.reduce((sum, id) => (sum + (Math.imul(id % 2 ** 31, id % 8_191) >>> 0)) % 2 ** 48, tuples.length);
+  return tuples.reduce(
+    (sum, id) => (sum + (Math.imul(id % 2 ** 31, id % 8_191) >>> 0)) % 2 ** 48,
+    tuples.length,
+  );
 }
 
 export class WaiterSearches {
@@ -84,7 +87,8 @@ export class WaiterSearches {
     const asker = { demand, isBehind: (other: object) => other !== waiter };
     const fits = (row: Row): boolean =>
       service.judge(waiter, row) === 'fits' && !waitQueue.keepsFrom(row, asker);
-    const template = amountOf(need?.amount?.earlier) === 0 ? waiter.template : waiter.query.template;
+    const template =
+      amountOf(need?.amount?.earlier) === 0 ? waiter.template : waiter.query.template;
     const query = { space, template, states: untakenStates, max: matchesMax };
     const search = this.#context.searchFor(query);
     const offer = (): void => {

@@ -14,11 +14,7 @@ import { aheadOf, type Contender, type Reservation } from '../wait-queue/reserva
 import { amountOf, matches, plus } from './needs.ts';
 import type { PendingAmounts } from './pending-amounts.ts';
 import { Reruns } from './reruns.ts';
-import {
-  ownerOf,
-  TransactionWaiter,
-  type WaiterOptions,
-} from './transaction-waiter.ts';
+import { ownerOf, TransactionWaiter, type WaiterOptions } from './transaction-waiter.ts';
 import { amountReserved, Turns } from './turns.ts';
 
 /** What a waiter needs only when it enters. */
@@ -189,7 +185,14 @@ export class WaitingTransactions {
     if (waiter !== undefined) this.#turns.arrive(waiter);
     const reserved = waiter?.reservation?.age;
     const rank = waiter ?? rankOfPlace(place);
-    return { age: reserved ?? age, owner, rank, waiter, isQueued, isServed: reserved !== undefined };
+    return {
+      age: reserved ?? age,
+      owner,
+      rank,
+      waiter,
+      isQueued,
+      isServed: reserved !== undefined,
+    };
   }
 
   /** Q4: whether a woken reader should wait for those before it, because it would conflict with them. */
@@ -273,5 +276,9 @@ interface Earlier {
 }
 
 function isRival(waiter: TransactionWaiter | undefined, other: Waiter): boolean {
-  return waiter?.lane !== undefined && other.share !== undefined && other.share.rivals === waiter.share?.rivals;
+  return (
+    waiter?.lane !== undefined &&
+    other.share !== undefined &&
+    other.share.rivals === waiter.share?.rivals
+  );
 }

@@ -5,7 +5,7 @@ import type { CancelCommand, ChangeJobsCommand, JobSelection } from '../../../sc
 import { batches } from '../store/batches.ts';
 import type { Row } from '../store/rows.ts';
 import { noRow, stateNumbers } from '../store/rows.ts';
-import { isWaiting, cancelJob, canRevive, redriveWait, reviveJob, stopJob } from './job-life.ts';
+import { cancelJob, canRevive, isWaiting, redriveWait, reviveJob, stopJob } from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
 import { jobsWork } from './job-work.ts';
 

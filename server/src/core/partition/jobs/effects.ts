@@ -8,12 +8,12 @@ import { dateTuple, revealTuple, writeTuple } from '../tuples/write.ts';
 import { copyJob, timed } from './copies.ts';
 import {
   cancelJob,
+  commitStep,
   completeJob,
   continueJob,
   debounceJob,
   finishJob,
   keepOrigin,
-  commitStep,
   reconsiderWait,
   startOver,
   takeTuple,

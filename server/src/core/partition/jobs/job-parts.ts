@@ -1,8 +1,8 @@
 /** The parts of a partition's state that the life of a job changes. */
 
 import type { FieldOffsets } from '@tuplet/proto';
-import type { Definition } from '../../../schema/gen/log.ts';
 import type { StateLimits } from '../../../base/limits.ts';
+import type { Definition } from '../../../schema/gen/log.ts';
 import type { Returns } from '../sessions/redelivery.ts';
 import type { Sessions } from '../sessions/sessions.ts';
 import type { Intents } from '../store/intents.ts';

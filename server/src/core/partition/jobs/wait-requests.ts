@@ -33,11 +33,7 @@ export function keyOfWait({ tuples }: Pick<JobParts, 'tuples'>, row: Row, wait: 
 }
 
 /** Semantics 7.11: NaN and other kinds count as 0. Infinity would be equal to the position before all jobs. */
-export function priorityOf(
-  tuples: JobParts['tuples'],
-  row: Row,
-  { priority }: Definition,
-): number {
+export function priorityOf(tuples: JobParts['tuples'], row: Row, { priority }: Definition): number {
   return Math.min((priority && Number(numberIn(tuples, row, priority))) || 0, Number.MAX_VALUE);
 }
 

@@ -321,7 +321,9 @@ export class StateModel {
       case 'lead':
         return { kind: 'done' };
       case 'change-jobs':
-      case 'match':
+      case 'bury':
+      case 'wake':
+      case 'wait-again':
       case 'skip':
       case 'split':
       case 'close':

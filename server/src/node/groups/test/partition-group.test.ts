@@ -69,6 +69,7 @@ class Fixture {
     past: { tailBytes: 0, olderTailBytes: 0, snapshotBytes: 0, appliedTerm: 0, dataLevel: 0 },
     hooks: {
       send: (_to, message) => this.sent.push(message),
+      sendLocal: () => undefined,
       sendLeader: () => undefined,
       callMemory: new CallMemory(),
       damaged: new Set(),
@@ -323,6 +324,7 @@ function threeReplicas(sent: FromLeader[] = []): Members<PartitionGroup> {
     for (let index = 1; index <= passed; index += 1) state.pass(index as LogIndex);
     const hooks = {
       send: (_to: unknown, message: FromLeader) => void sent.push(message),
+      sendLocal: () => undefined,
       sendLeader: () => undefined,
       callMemory: new CallMemory(),
       damaged: new Set(),

@@ -3,6 +3,7 @@
 import { errorRow } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { CallId, PartitionId } from '../../../base/ids.ts';
+import { rootOf } from '../../../core/cluster/lineage.ts';
 import { toByteString } from '../../../schema/fields.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { Operation, SettledClaim, Settlement } from '../../../schema/gen/log.ts';
@@ -27,7 +28,6 @@ import type {
   WriteRequest,
 } from '../request.ts';
 import type { RoutedSpace, SpaceDirectory } from '../routing.ts';
-import { rootOf } from '../../../core/cluster/lineage.ts';
 import { isWatched, partitionsOf, targetsOf } from '../transactions/places.ts';
 import { type ChangePlan, type PartOutcome, plannedCall } from './change-call.ts';
 import { writeCall } from './write-call.ts';
@@ -103,7 +103,8 @@ function settle(request: SettleRequest, space: RoutedSpace): ChangePlan | Failur
 /** A1: a wait goes to the initial partitions, because these never merge. They forward it. */
 function waitOf(requested: RequestedWait, space: RoutedSpace): Settlement | Failure {
   const { kind, name, timeoutMs, untilMs, template, count, place, worker } = requested;
-  const need = place?.need ?? (template && { template: toByteString(template), count, takes: true });
+  const need =
+    place?.need ?? (template && { template: toByteString(template), count, takes: true });
   const kept = place?.kept;
   const targets = targetsOf(space, { need, kept }, place ? 'wait_for.place' : 'wait_for.template');
   if (isFailure(targets)) return targets;
@@ -115,8 +116,19 @@ function waitOf(requested: RequestedWait, space: RoutedSpace): Settlement | Fail
   const slots = isEverywhere ? undefined : [...new Set(slotLists.flatMap((each) => each ?? []))];
   const layout = reads.length > 0 ? space.layout : undefined;
   return (
-    space.rejectionOfReads(reads, 'wait_for.checks') ??
-    { kind, name, timeoutMs, untilMs, need, kept, reads, partitions, slots, layout, worker }
+    space.rejectionOfReads(reads, 'wait_for.checks') ?? {
+      kind,
+      name,
+      timeoutMs,
+      untilMs,
+      need,
+      kept,
+      reads,
+      partitions,
+      slots,
+      layout,
+      worker,
+    }
   );
 }
 

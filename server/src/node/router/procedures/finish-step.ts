@@ -39,7 +39,9 @@ export function* finishStep(own: OwnTransaction, { job, wait, sinceMs }: StepDue
     }
     const step = { ...stepOfWait(wait), tuples: isEnough ? tuples : [] };
     const claim = { kind: 'claim', claim: job, step, isWait: true } as const;
-    const transaction = isEnough ? own.attempt([claim, ...takes]) : { ...own.attempt([claim]), reads };
+    const transaction = isEnough
+      ? own.attempt([claim, ...takes])
+      : { ...own.attempt([claim]), reads };
     const answer = yield* perform(commitOf(own.space, transaction));
     if (!isConflict(answer)) return answer;
   }
@@ -57,7 +59,11 @@ export function failureOfStep(
   return answer.reason === 'FIELD_MISMATCH' ? { ...failed, failure: answer.message } : failed;
 }
 
-function* takeMatches(own: OwnTransaction, need: Need, willWait: boolean): Calls<Matches | Failure> {
+function* takeMatches(
+  own: OwnTransaction,
+  need: Need,
+  willWait: boolean,
+): Calls<Matches | Failure> {
   const matches: Matches = { tuples: [], takes: [], reads: [] };
   const template = fromByteString(need.template);
   const search = { space: own.space, template, waitMs: 0, states: untakenStates, takes: true };

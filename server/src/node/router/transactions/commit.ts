@@ -1,8 +1,8 @@
 /** Sends a commit to its home, or confirms the reads of a transaction without changes (protocol T3, T7). */
 import { decodeValue, floatOf } from '@tuplet/proto';
-import { toByteString } from '../../../schema/fields.ts';
 import { present } from '../../../base/assert.ts';
 import type { PartitionId } from '../../../base/ids.ts';
+import { toByteString } from '../../../schema/fields.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
 import type { Call } from '../call.ts';
 import { type Failure, identityReused, isFailure, rejectedBy } from '../failure.ts';
@@ -86,7 +86,13 @@ function planOf(
   if (isFailure(parts)) return parts;
   const { id, layout } = space;
   const { partition } = present(parts[0], 'a change must have a partition');
-  return [{ partition, change: { kind: 'commit', space: id, age, parts, place: transaction.place }, layout }];
+  return [
+    {
+      partition,
+      change: { kind: 'commit', space: id, age, parts, place: transaction.place },
+      layout,
+    },
+  ];
 }
 
 function answerOf(
@@ -111,7 +117,11 @@ function answerOf(
   const named = { ...failure, field: fieldOf(position) };
   if (failure.reason !== 'MUST_WAIT' || change?.kind !== 'increment') return named;
   const [nowMs = 0, isStrict, earlier = 0] = outcome.rejection.values.map(Number);
-  const amount = { field: change.field, delta: decodeValue(change.delta), earlier: floatOf(earlier) };
+  const amount = {
+    field: change.field,
+    delta: decodeValue(change.delta),
+    earlier: floatOf(earlier),
+  };
   const template = toByteString(change.template);
   const need = { template, count: 1, takes: false, amount, isStrict: isStrict === 1 || undefined };
   return { ...named, place: nextPlace(ports, number, space, last, { need, nowMs }) };

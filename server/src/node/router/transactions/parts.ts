@@ -141,7 +141,13 @@ function placeIncrement(
   return [
     {
       partition,
-      action: { kind: 'increment', template: target.template, field, delta: delta.slice(), willWait },
+      action: {
+        kind: 'increment',
+        template: target.template,
+        field,
+        delta: delta.slice(),
+        willWait,
+      },
     },
   ];
 }

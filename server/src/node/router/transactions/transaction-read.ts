@@ -2,13 +2,19 @@
 import type { Template } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { CallId, PartitionId, Slot, SpaceId, TupleId } from '../../../base/ids.ts';
-import type { Counted, Found, Reading, RequestedPart, Shortage } from '../../../schema/gen/coordination.ts';
+import { neededMax } from '../../../base/limits.ts';
+import type {
+  Counted,
+  Found,
+  Reading,
+  RequestedPart,
+  Shortage,
+} from '../../../schema/gen/coordination.ts';
 import type { PartChange, Place, ReadId } from '../../../schema/gen/log.ts';
 import type { CallPorts } from '../call.ts';
 import { type Failure, isFailure } from '../failure.ts';
 import type { Answer, RequestedTransaction } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
-import { neededMax } from '../../../base/limits.ts';
 import { partsOf } from './parts.ts';
 import { isWatched, leave, nextPlace } from './places.ts';
 
@@ -184,7 +190,15 @@ export function endUnwatchedReads(
   ports: CallPorts,
   call: CallId,
   space: SpaceId,
-  { reads = [], place }: { readonly reads?: readonly ReadId[] | undefined; readonly place?: Place | undefined },
+  {
+    reads = [],
+    place,
+  }: { readonly reads?: readonly ReadId[] | undefined; readonly place?: Place | undefined },
 ): void {
-  endReads(ports, call, space, reads.filter((read) => !isWatched(read, place)));
+  endReads(
+    ports,
+    call,
+    space,
+    reads.filter((read) => !isWatched(read, place)),
+  );
 }

@@ -57,7 +57,8 @@ export class ValidateCall extends SearchCall {
   }
 
   protected override end(answer: Answer): void {
-    this.#runsAgain = this.query.place !== undefined && isFailure(answer) && answer.reason === 'CONFLICT';
+    this.#runsAgain =
+      this.query.place !== undefined && isFailure(answer) && answer.reason === 'CONFLICT';
     super.end(answer);
   }
 

@@ -6,9 +6,9 @@ import type { Definition, Limit } from '../../../../schema/gen/log.ts';
 import { isLimit } from '../../../partition/grid/definition.ts';
 import type { Defined } from '../../../partition/grid/definitions.ts';
 import { allKeys } from '../../../partition/grid/recent-takes.ts';
+import { priorityOf, weightKeyOf } from '../../../partition/jobs/wait-requests.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import type { TupleStore } from '../../../partition/store/tuple-store.ts';
-import { priorityOf, weightKeyOf } from '../../../partition/jobs/wait-requests.ts';
 import type { JobColumns, Status } from './job-columns.ts';
 import { QueueIndex } from './queue-index.ts';
 import type { TemplateIndex } from './template-index.ts';
@@ -313,14 +313,10 @@ export class Queue {
     const { perKey, isOrdered } = this.definition;
     const oldest = this.#oldestOf(key);
     const begun = key.reserved + key.running - key.gone;
-    const isFree =
-      begun === 0 && this.#host.columns.status(oldest) === 'ready';
+    const isFree = begun === 0 && this.#host.columns.status(oldest) === 'ready';
     const starts = key.ready === 0 ? 0 : this.#starts(perKey, key.hash, key.starting);
     const resuming = isOrdered ? Number(this.#host.columns.resuming.has(oldest)) : key.resuming;
-    const room =
-      key.ready === 0
-        ? 0
-        : Math.min(freeSlots(perKey, begun), starts + resuming);
+    const room = key.ready === 0 ? 0 : Math.min(freeSlots(perKey, begun), starts + resuming);
     key.room = isOrdered ? Math.min(room, Number(isFree)) : room;
     key.canStart = starts > 0;
     key.resumable = Math.min(key.room, resuming);

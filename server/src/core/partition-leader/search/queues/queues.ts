@@ -479,7 +479,7 @@ export class Queues implements RowObserver {
   verify(): void {
     const { tuples } = this.#context.state;
     assert(
-      this.#supposed.length + this.#matched.size === 0,
+      this.#supposed.length + this.#supposedGone.length === 0,
       'no job must stay reserved without an entry',
     );
     for (const space of this.#spaces.keys())
