@@ -97,6 +97,7 @@ const operation: fc.Arbitrary<Operation | undefined> = fc.option(fc.oneof(sessio
 });
 const tuple = as<TupleId>(wide);
 const tuples = fc.uniqueArray(tuple, { minLength: 1, maxLength: 9 });
+const job = fc.record({ tuple: as<TupleId>(wide), revision: as<LogIndex>(wide) });
 const newTuple: fc.Arbitrary<NewTuple> = fc.record({
   slot,
   bytes,
@@ -255,10 +256,9 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     selection: fc.record({ space, template, states: fc.nat(127) }),
     change: fc.record({ kind: fc.constant('retry' as const), retryMs: fc.nat() }),
   }),
-  match: fc.record({
-    ...{ kind: fc.constant('match' as const), tuples },
-    job: fc.record({ tuple: as<TupleId>(wide), revision: as<LogIndex>(wide) }),
-  }),
+  wake: fc.record({ kind: fc.constant('wake' as const), jobs: fc.array(job, { maxLength: 3 }) }),
+  'wait-again': fc.record({ kind: fc.constant('wait-again' as const), job }),
+  bury: fc.record({ kind: fc.constant('bury' as const), tuples }),
   'set-clock': fc.record({ kind: fc.constant('set-clock' as const), toMs: as<TimestampMs>(wide) }),
   'keep-done': fc.record({
     ...{ kind: fc.constant('keep-done' as const), space, mapTimestampMs: as<TimestampMs>(wide) },

@@ -54,8 +54,7 @@ test('a wait that lasts until the deadline of its job does not end early if the 
   beginWait(d.state, row, {
     kind: 'wait',
     name: 'pause',
-    template: '',
-    count: 0,
+    need: undefined,
     timeoutMs: undefined,
     partitions: [],
   });

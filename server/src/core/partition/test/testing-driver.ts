@@ -25,6 +25,7 @@ import {
   type TupleId,
 } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
+import { toByteString } from '../../../schema/fields.ts';
 import type {
   AttemptId,
   Checks,
@@ -34,6 +35,7 @@ import type {
   NewTuple,
   Operation,
   SessionOperation,
+  WaitRequest,
 } from '../../../schema/gen/log.ts';
 import type { Rejection, Result } from '../../../schema/gen/results.ts';
 import { levels } from '../../../schema/levels.ts';
@@ -273,4 +275,10 @@ export function comparable(value: unknown): unknown {
   if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return value;
   const fields = Object.entries(value).filter(([, each]) => each !== undefined && each !== false);
   return Object.fromEntries(fields.map(([name, each]) => [name, comparable(each)]));
+}
+
+/** The request of a job that waits to take one match. */
+export function waitRequest(job: ClaimKey, template: Uint8Array, space: SpaceId = home): WaitRequest {
+  const need = { template: toByteString(template), count: 1, takes: true };
+  return { kind: 'request', job, space, need, sinceMs: 0, group: 1, runMs: 0 };
 }

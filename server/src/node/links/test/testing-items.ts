@@ -366,6 +366,9 @@ const epoch = (prng: Prng): Term => wide<Term>(prng);
 
 /** Messages to leaders by kind. */
 export const toLeaders: Makers<ToLeader> = {
+  'step-failed': (prng) => ({
+    ...{ kind: 'step-failed', call: call(prng), job: claimKey(prng), isShort: flag(prng) },
+  }),
   definitions: (prng) => ({
     ...{ kind: 'definitions', call: call(prng), space: space(prng) },
     ...{ definition: maybe(prng, definition), canChange: flag(prng) },
@@ -527,6 +530,10 @@ const merge = (prng: Prng): Merge => ({
 });
 
 export const answers: Makers<Answer> = {
+  'step-due': (prng) => ({
+    ...{ kind: 'step-due', space: space(prng), job: claimKey(prng), sinceMs: wide(prng) },
+    wait: { kind: 'wait', name: 'nap', timeoutMs: wide(prng), need: undefined, partitions: [] },
+  }),
   moved: (prng) => ({ kind: 'moved', layout: wide(prng) }),
   definitions: (prng) => ({ kind: 'definitions', definitions: several(prng, 0, definition) }),
   offer: (prng) => ({
@@ -596,6 +603,8 @@ const claimKey = (prng: Prng): ClaimKey => ({
 
 /** Messages between leaders by kind. */
 export const betweenLeaders: Makers<BetweenLeaders> = {
+  wake: (prng) => ({ kind: 'wake', from: partition(prng), jobs: several(prng, 0, claimKey) }),
+  woken: (prng) => ({ kind: 'woken', jobs: several(prng, 0, claimKey) }),
   'open-query': (prng) => ({
     kind: 'open-query',
     session: wide<SessionId>(prng),

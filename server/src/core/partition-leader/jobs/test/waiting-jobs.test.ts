@@ -2,7 +2,7 @@ import { encodeTemplate, type MatcherSpec } from '@tuplet/proto';
 import test from 'ava';
 import type { LogIndex, PartitionId, SpaceId, TupleId } from '../../../../base/ids.ts';
 import { idIn } from '../../../../base/ids.ts';
-import { toByteString } from '../../../../schema/fields.ts';
+import { waitRequest } from '../../../partition/test/testing-driver.ts';
 import { writeTuple } from '../../../partition/tuples/write.ts';
 import {
   newGroup,
@@ -15,9 +15,8 @@ import {
 /** Lets a job of another partition wait for `['approval', wanted]`. */
 function addWait(group: TestingPartition, space: SpaceId, id: number, wanted: MatcherSpec): void {
   const matchers = [{ kind: 'actual', value: 'approval' } as const, wanted];
-  const template = toByteString(encodeTemplate([{ matchers }]));
   const job = { tuple: idIn(2 as PartitionId, id) as TupleId, revision: 2 as LogIndex };
-  group.state.waits.add({ kind: 'request', job, space, template, count: 1, bytesMax: 1_000 });
+  group.state.waits.add(waitRequest(job, encodeTemplate([{ matchers }]), space));
 }
 
 /** A partition in which 2,000 jobs wait for their approvals. Its last leader has missed these ones. */
@@ -30,17 +29,22 @@ function afterFailover(approved: readonly number[]): TestingPartition {
   return group;
 }
 
-test('a new leader with few ready tuples wakes their jobs without a search for each wait [5.32]', (t) => {
+/** The counters of the jobs that a leader has woken. */
+function woken({ between }: TestingPartition): number[] {
+  const jobs = between.flatMap(({ message }) => (message.kind === 'wake' ? message.jobs : []));
+  return jobs.map(({ tuple }) => tuple - idIn(2 as PartitionId, 0));
+}
+
+test('a new leader wakes the jobs whose matches are there [16.3]', (t) => {
   const group = afterFailover([1, -1]);
-  group.settle();
-  t.is(group.state.waits.count, 1_999);
-  t.false(group.leader?.hasSlices);
+  while (group.leader?.hasSlices) group.settle();
+  t.deepEqual(woken(group), [1]);
 });
 
-test('a new leader finds a match behind thousands of newer tuples [5.32]', (t) => {
+test('a new leader finds a match behind thousands of newer tuples [16.3]', (t) => {
   const group = afterFailover([1, ...Array<number>(5_000).fill(-1)]);
   while (group.leader?.hasSlices) group.settle();
-  t.is(group.state.waits.count, 1_999);
+  t.deepEqual(woken(group), [1]);
 });
 
 test('the slow searches of one space do not delay the waits of another [10.15]', (t) => {
@@ -52,5 +56,5 @@ test('the slow searches of one space do not delay the waits of another [10.15]',
     addWait(group, testSpace, id, { kind: 'list-of', matcher: range(-id, -id) });
   addWait(group, other, 101, { kind: 'actual', value: 1 });
   for (let turn = 0; turn < 20; turn++) group.settle();
-  t.is(group.state.waits.count, 100);
+  t.deepEqual(woken(group), [101]);
 });

@@ -149,12 +149,13 @@ test('after a backlog, indexes use no more memory than the remaining tuples need
 
 class Standing implements Waiting {
   readonly query: Query;
-  readonly arrivalMs: number;
+  readonly sinceMs: number;
   readonly serial: number;
-  place = undefined;
-  constructor(waits: Query, arrivalMs: number, serial: number) {
+  readonly priority = 0;
+  entry = undefined;
+  constructor(waits: Query, sinceMs: number, serial: number) {
     this.query = waits;
-    this.arrivalMs = arrivalMs;
+    this.sinceMs = sinceMs;
     this.serial = serial;
   }
 }
@@ -203,12 +204,12 @@ test('tuples that a session gives back are inserted into an index in a few steps
 test('calls that reach a new leader through several gateways are sorted in a few steps each', (t) => {
   let looks = 0;
   class Counted extends Standing {
-    constructor(arrivalMs: number) {
-      super(query(template('job')), 0, arrivalMs);
-      Object.defineProperty(this, 'arrivalMs', {
+    constructor(sinceMs: number) {
+      super(query(template('job')), 0, sinceMs);
+      Object.defineProperty(this, 'sinceMs', {
         get: () => {
           looks += 1;
-          return arrivalMs;
+          return sinceMs;
         },
       });
     }
@@ -235,7 +236,7 @@ test('calls that reach a new leader through several gateways are sorted in a few
   }
   t.true(looks < standing.length * 60, `${looks} looks for ${standing.length}`);
   const { bytes } = newTuple('job');
-  for (const next of standing.sort((a, b) => a.arrivalMs - b.arrivalMs)) {
+  for (const next of standing.sort((a, b) => a.sinceMs - b.sinceMs)) {
     beginWork(limits);
     const first = index.first(testSpace, bytes, offsets.scan(bytes), () => true);
     if (first !== next) t.fail(`${first?.serial} stands where ${next.serial} should`);
@@ -261,7 +262,7 @@ test('a tuple finds the matching waiter that came first, and all matching ones [
       const { bytes } = newTuple(...randomTuple(prng));
       const expected = [...standing]
         .filter((each) => matchTuple(each.query.template, bytes, offsets.scan(bytes)))
-        .sort((a, b) => a.arrivalMs - b.arrivalMs || a.serial - b.serial);
+        .sort((a, b) => a.sinceMs - b.sinceMs || a.serial - b.serial);
       beginWork(limits);
       const found = index.first(testSpace, bytes, offsets.scan(bytes), () => true);
       const all = index.all(testSpace, bytes, offsets.scan(bytes));

@@ -1,7 +1,5 @@
-import { Fifo } from '@tuplet/proto';
 import test from 'ava';
 import type { TupleId } from '../../../../base/ids.ts';
-import { Locks } from '../../context/locks.ts';
 import type { Queues } from '../../search/queues/queues.ts';
 import {
   any,
@@ -15,6 +13,8 @@ import {
   template,
   withSession,
 } from '../../test/testing-bed.ts';
+import { Locks } from '../../wait-queue/locks.ts';
+import { ParkedCalls } from '../../wait-queue/parked-calls.ts';
 
 const job = template('job', any);
 const many = 100;
@@ -87,27 +87,27 @@ test('if many takes search again, each turn costs one slice', (t) => {
 });
 
 test('calls that wait for a tuple with several changes in flight are woken once', (t) => {
-  const woken = { freed: [], awake: new Fifo<() => void>(), queues: {} as Queues };
-  const locks = new Locks(woken);
+  const parked = new ParkedCalls();
+  const locks = new Locks({ freed: [], parked, queues: {} as Queues });
   const tuple = 1 as TupleId;
   for (let count = 0; count < 3; count += 1) locks.enterChange(tuple);
-  locks.block(tuple, () => undefined);
+  parked.park(tuple, () => undefined);
   const awake = [1, 2, 3].map(() => {
-    locks.gone(tuple);
+    locks.changed(tuple);
     locks.leaveChange(tuple);
-    return woken.awake.size;
+    return parked.late.size;
   });
   t.deepEqual(awake, [0, 0, 1]);
 });
 
 test('any number of calls can wait for one tuple', (t) => {
-  const woken = { freed: [], awake: new Fifo<() => void>(), queues: {} as Queues };
-  const locks = new Locks(woken);
+  const parked = new ParkedCalls();
+  const locks = new Locks({ freed: [], parked, queues: {} as Queues });
   const tuple = 1 as TupleId;
   // More than the stack of a test thread can hold as arguments. A server's stack is smaller.
   const all = Array.from({ length: 600_000 }, () => (): void => undefined);
-  for (const blocked of all) locks.block(tuple, blocked);
-  locks.gone(tuple);
-  t.is(woken.awake.size, all.length);
-  t.is(locks.blockedCount, 0);
+  for (const blocked of all) parked.park(tuple, blocked);
+  locks.changed(tuple);
+  t.is(parked.late.size, all.length);
+  t.is(parked.count, 0);
 });

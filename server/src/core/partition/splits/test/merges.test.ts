@@ -9,7 +9,6 @@ import {
   type TupleId,
 } from '../../../../base/ids.ts';
 import { decodeMessage, encodeMessage } from '../../../../base/wire-fields.ts';
-import { toByteString } from '../../../../schema/fields.ts';
 import { readEntry, writeEntry } from '../../../../schema/gen/log.ts';
 import { SnapshotCut } from '../../snapshot/snapshot.ts';
 import type { Row } from '../../store/rows.ts';
@@ -25,6 +24,7 @@ import {
   resultIn,
   templateOf,
   tuple,
+  waitRequest,
 } from '../../test/testing-driver.ts';
 import { awaitsReceipts, isSmall } from '../close.ts';
 import { child, close, closeCommand, deliver, elsewhere, slot, split } from './testing-family.ts';
@@ -242,14 +242,17 @@ test('a forwarded tuple is written once, whether or not the child has got it [6.
   t.deepEqual([parent.records(), parent.state.outbox.count], [[['got'], ['missed']], 0]);
 });
 
-test('a job begins its wait again if the partition that it has asked merges [6.17]', (t) => {
+test('a merge does not bring back a wait that has ended [6.17]', (t) => {
   const { parent, young } = family();
   const job = { tuple: idIn(elsewhere, 1) as TupleId, revision: 1 as LogIndex };
-  const template = toByteString(templateOf('signal').bytes);
-  const wait = { kind: 'request', space: home, template, count: 1, bytesMax: 9, job } as const;
-  deliver(young, { wait, layout: 1 });
+  const wait = waitRequest(job, templateOf('signal').bytes);
+  deliver(parent, { wait });
+  young.do({ kind: 'deliver', from: root, outboxMessages: parent.state.outbox.to(child) });
+  t.deepEqual([parent.state.waits.count, young.state.waits.count], [1, 1]);
+  const end = { space: home, tuples: [], wait: { kind: 'end', job }, number: 2 } as const;
+  parent.do({ kind: 'deliver', from: elsewhere, outboxMessages: [end] });
   parent.do(close(young));
-  t.like(parent.state.outbox.to(elsewhere), [{ wait: { job } }]);
+  t.deepEqual([parent.state.waits.count, parent.state.outbox.count], [0, 0]);
 });
 
 test('a call by id stores no result where a merge can still bring its tuple [6.17]', (t) => {

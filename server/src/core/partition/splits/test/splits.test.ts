@@ -2,7 +2,6 @@
 
 import test from 'ava';
 import { idIn, type LogIndex, type TupleId } from '../../../../base/ids.ts';
-import { toByteString } from '../../../../schema/fields.ts';
 import { storedOutcome } from '../../apply.ts';
 import { readNext } from '../../notify-listing.ts';
 import { SnapshotCut } from '../../snapshot/snapshot.ts';
@@ -17,6 +16,7 @@ import {
   resultIn,
   templateOf,
   tuple,
+  waitRequest,
 } from '../../test/testing-driver.ts';
 import {
   child,
@@ -91,13 +91,12 @@ test('a parent forwards the tuples of a message that belong to its child [6.17]'
   t.like(parent.state.outbox.to(child), [{ tuples: [{ slot }] }]);
 });
 
-test('a forwarded request does not replace a later wait of its job [6.17]', (t) => {
-  const driver = new Driver();
-  const template = toByteString(templateOf('signal').bytes);
-  const request = { kind: 'request', space: home, template, count: 1, bytesMax: 100 } as const;
-  for (const revision of [9, 4] as LogIndex[])
-    deliver(driver, { wait: { ...request, job: { ...foreignClaim, revision } } });
-  t.like([...driver.state.waits.all()], [{ job: { revision: 9 } }]);
+test('a parent forwards a wait to its child, and then its end [6.17]', (t) => {
+  const parent = new Driver();
+  split(parent);
+  deliver(parent, { wait: waitRequest(foreignClaim, templateOf('signal').bytes) });
+  deliver(parent, { wait: { kind: 'end', job: foreignClaim } });
+  t.like(parent.state.outbox.to(child), [{ wait: { kind: 'request' } }, { wait: { kind: 'end' } }]);
 });
 
 test('a stream learns of a split after the older events, and before it lists tuples [6.17]', (t) => {
@@ -120,9 +119,7 @@ test('a stream learns of a split after the older events, and before it lists tup
 
 test('a child inherits the waits for its tuples [6.17]', (t) => {
   const parent = new Driver();
-  const template = toByteString(templateOf('signal').bytes);
-  const request = { kind: 'request', space: home, template, count: 1, bytesMax: 100 } as const;
-  deliver(parent, { wait: { ...request, job: foreignClaim } });
+  deliver(parent, { wait: waitRequest(foreignClaim, templateOf('signal').bytes) });
   t.like([...split(parent).state.waits.all()], [{ job: foreignClaim }]);
 });
 

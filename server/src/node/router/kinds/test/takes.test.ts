@@ -59,6 +59,7 @@ function begin(
     },
     nowMs: () => nowMs,
     ageOfNow: () => nowMs,
+    uniqueId: (call: number) => call,
   };
   const caller: Caller = {
     take: takeCall(ports, 3, {
