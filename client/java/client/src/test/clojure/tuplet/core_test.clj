@@ -50,13 +50,13 @@
     (is (= [2 [:stock "a" 3] :none] [(count stock) (get stock "a") (get stock "b" :none)]))))
 
 (deftest increments-can-wait
-  (t/define! space :gpus {:key 1 :unique true :overtake false})
-  (let [borrow #(t/increment! %1 [:gpus "a100" pos?] 2 -1 {:wait %2})]
+  (t/define! space :pool {:key 1 :unique true :overtake false})
+  (let [borrow #(t/increment! %1 [:pool "a100" pos?] 2 -1 {:wait %2})]
     (is (nil? (borrow space 1)))
     (is (thrown-with-msg? Exception #"TUPLE_MISSING" (t/transact! space #(borrow % true) {:wait 1})))
     (is (thrown-with-msg? Exception #"pass :wait" (t/transact! space #(borrow % 1))))
     (let [left (future (borrow space true))]
-      (t/put! space [:gpus "a100" 3])
+      (t/put! space [:pool "a100" 3])
       (is (= 2 @left)))))
 
 (deftest keys-and-queries
