@@ -94,8 +94,8 @@ export function decodeReport(report: contract.Report): Report {
   );
   try {
     if (settle !== null) return { id, item: settleItemOf(settle), hasBatchFailed: batchFailed };
-    const { age, conflicts, changes, reads } = transactionOf(commit as contract.Transaction);
-    const outcome = { kind: 'complete', age, conflicts, changes, reads } as const;
+    const { age, conflicts, changes, reads, place } = transactionOf(commit as contract.Transaction);
+    const outcome = { kind: 'complete', age, conflicts, changes, reads, place } as const;
     return { id, item: { tuple: claim.tuple, revision: claim.revision, outcome } };
   } catch (error) {
     const isEnd = settle === null || endingActions.has(settle.action?.kind);

@@ -11,11 +11,12 @@ export function hasMoved(family: Family, message: ToLeader): boolean {
 /** Whether the layout has decided the receiver of a message. The others continue a call, or go to a session's home. */
 function dependsOnLayout(message: ToLeader): boolean {
   switch (message.kind) {
+    case 'validate':
+      return message.waits && message.place !== undefined;
     case 'end-wait':
     case 'withdraw':
     case 'cancel-read':
     case 'end-reads':
-    case 'validate':
     case 'accept':
     case 'decline':
     case 'open-session':

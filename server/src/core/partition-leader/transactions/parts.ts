@@ -311,7 +311,9 @@ export class Parts {
       hold ??
       changed.map((tuple) => this.#preparing.get(tuple)).find(Boolean);
     if (blocker !== undefined) {
-      const untilMs = blocker === hold && heldSinceMs ? heldSinceMs + heldMsMax : undefined;
+      // The reservation of a waiter lasts as long as its workers make progress.
+      const untilMs =
+        blocker === hold && hold.waiter && heldSinceMs ? heldSinceMs + heldMsMax : undefined;
       if (mayWait()) parked.park(blocker, again, { age: visitor.age, untilMs });
       return true;
     }

@@ -1,4 +1,6 @@
 /** Transactions between the leaders of two partitions, with each message under the control of the test. */
+import { toByteString } from '../../../../schema/fields.ts';
+import { headStartMs } from '../../waiters/reruns.ts';
 import {
   decodeTuple,
   encodeTuple,
@@ -433,7 +435,7 @@ test("T8: after a slow attempt, the hold of a router's own read lasts twice as l
   t.deepEqual(answers(here), ['20 committed']);
 });
 
-test('T9: a waiting transaction is answered when one of its reads changes [15.10]', (t) => {
+test('Q8: a waiting transaction is answered when one of its reads changes [16.1]', (t) => {
   const [here] = newPair();
   const reads = [checkOf(here)];
   here.receive(1, { kind: 'validate', call: 5, space: testSpace, age: 10, reads, waits: true });
@@ -575,7 +577,7 @@ for (const place of ['the home', 'another partition'])
     t.true(answers(here).includes('10 committed'));
   });
 
-test('T9: a transaction without room to wait runs again later, and keeps out no read [15.11]', (t) => {
+test('a transaction without room to wait runs again later, and keeps out no read [15.11]', (t) => {
   const [here] = newPair();
   const waitOf = (call: number): void => {
     const reads = [counted(here, template('text', call))];
@@ -584,7 +586,7 @@ test('T9: a transaction without room to wait runs again later, and keeps out no 
   here.limitCalls('waits', 20_000);
   for (let call = 1; call <= 20; call += 1) waitOf(call);
   t.deepEqual(answers(here), []);
-  pass(5_000, here);
+  pass(5_000 + headStartMs, here);
   const woken = answers(here);
   t.true(woken.includes('20 CONFLICT') && !woken.includes('1 CONFLICT'));
 });
@@ -624,31 +626,31 @@ test('a commit that has read too many keys is rejected before its checks are col
   t.like(applied, [{ kind: 'commit', part: { checks: undefined } }]);
 });
 
-/** Twenty transactions wait for a job. The only job wakes the first one, which leaves it. */
-function leftJob(limits: Partial<StateLimits> = {}): TestingPartition {
+/** Twenty transactions wait for a job, and one is written. */
+function oneJobForTwenty(limits: Partial<StateLimits> = {}): TestingPartition {
   const here = newGroup(1, limits);
+  const need = { template: toByteString(template('job').bytes), count: 1, takes: true };
   for (let call = 1; call <= 20; call += 1) {
-    takeIn(here, query(template('job')), { age: call });
-    const reads = [present(here.take('found')[0]?.read, 'the take has a check')];
-    here.receive(1, { kind: 'validate', call, space: testSpace, age: call, reads, waits: true });
+    const place = { owner: call, isJob: false, sinceMs: call, need };
+    const waiting = { call, space: testSpace, age: call, reads: [], waits: true, place };
+    here.receive(1, { kind: 'validate', ...waiting });
   }
   put(here, newTuple('job'));
   return here;
 }
 
-test('T9: a tuple that stays wakes twice as many transactions, even if another partition has compared much', (t) => {
-  const here = leftJob();
+test('Q2: the next transaction is woken if the first one does not come for its tuple [16.5]', (t) => {
+  const here = oneJobForTwenty();
+  pass(900, here);
   t.deepEqual(answers(here), ['1 CONFLICT']);
-  here.pass(40);
-  matching.bytes += here.state.limits.comparedBytesMax;
-  here.pass(10);
-  t.deepEqual(answers(here), ['2 CONFLICT', '3 CONFLICT']);
+  pass(200, here);
+  t.is(answers(here)[0], '2 CONFLICT');
 });
 
-test('T9: a tuple that stays also wakes the transactions that a tick had no time to compare', (t) => {
-  const here = leftJob({ comparedBytesMax: 200 });
-  pass(500, here);
-  t.is(answers(here).length, 20);
+test('Q1: a tuple also wakes a transaction that its entry had no time to compare [16.3]', (t) => {
+  const here = oneJobForTwenty({ comparedBytesMax: 0 });
+  pass(100, here);
+  t.deepEqual(answers(here), ['1 CONFLICT']);
 });
 
 test('searches for increments do not outdate each other forever [15.4]', (t) => {

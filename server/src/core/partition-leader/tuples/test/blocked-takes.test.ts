@@ -1,5 +1,6 @@
 import test from 'ava';
 import type { TupleId } from '../../../../base/ids.ts';
+import { rowBytes } from '../../search/comparison-budget.ts';
 import type { Queues } from '../../search/queues/queues.ts';
 import {
   any,
@@ -59,8 +60,8 @@ test('takes that only find tuples reserved for others do not search again for ea
   t.true(looks.count < 10 * many, `${looks.count} rows looked at`);
 });
 
-test('if many takes search again, each turn costs one slice', (t) => {
-  const group = newGroup(1, { searchSliceRows: 10 });
+test('if many takes search again, each turn has a limit', (t) => {
+  const group = newGroup(1, { comparedBytesMax: 10 * rowBytes });
   const session = withSession(group);
   put(group, ...jobs());
   for (let q = 1; q <= many; q += 1) group.receive(1, register(group, operation(session, q), job));
@@ -81,7 +82,7 @@ test('if many takes search again, each turn costs one slice', (t) => {
     looks.count = 0;
     group.leader.flush();
   }
-  t.true(turns >= many, `${turns} turns`);
+  t.true(turns >= many / 4, `${turns} turns`);
   t.deepEqual(group.take('nothing'), []);
   t.is(group.leader?.stats().blocked, many);
 });
