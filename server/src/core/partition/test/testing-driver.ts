@@ -278,7 +278,11 @@ export function comparable(value: unknown): unknown {
 }
 
 /** The request of a job that waits to take one match. */
-export function waitRequest(job: ClaimKey, template: Uint8Array, space: SpaceId = home): WaitRequest {
+export function waitRequest(
+  job: ClaimKey,
+  template: Uint8Array,
+  space: SpaceId = home,
+): WaitRequest {
   const need = { template: toByteString(template), count: 1, takes: true };
   return { kind: 'request', job, space, need, sinceMs: 0, group: 1, runMs: 0 };
 }

@@ -1,7 +1,7 @@
 import { encodeTemplate, type MatcherSpec } from '@tuplet/proto';
 import test from 'ava';
 import type { LogIndex, PartitionId, SpaceId, TupleId } from '../../../../base/ids.ts';
-import { idIn } from '../../../../base/ids.ts';
+import { counterOf, idIn } from '../../../../base/ids.ts';
 import { waitRequest } from '../../../partition/test/testing-driver.ts';
 import { writeTuple } from '../../../partition/tuples/write.ts';
 import {
@@ -32,7 +32,7 @@ function afterFailover(approved: readonly number[]): TestingPartition {
 /** The counters of the jobs that a leader has woken. */
 function woken({ between }: TestingPartition): number[] {
   const jobs = between.flatMap(({ message }) => (message.kind === 'wake' ? message.jobs : []));
-  return jobs.map(({ tuple }) => tuple - idIn(2 as PartitionId, 0));
+  return jobs.map(({ tuple }) => counterOf(tuple));
 }
 
 test('a new leader wakes the jobs whose matches are there [16.3]', (t) => {

@@ -1,6 +1,5 @@
 /** Transactions between the leaders of two partitions, with each message under the control of the test. */
-import { toByteString } from '../../../../schema/fields.ts';
-import { headStartMs } from '../../waiters/reruns.ts';
+
 import {
   decodeTuple,
   encodeTuple,
@@ -13,6 +12,7 @@ import test from 'ava';
 import { present } from '../../../../base/assert.ts';
 import type { TupleId } from '../../../../base/ids.ts';
 import { agesPerMs, type StateLimits } from '../../../../base/limits.ts';
+import { toByteString } from '../../../../schema/fields.ts';
 import type { Query, Reading, RequestedPart } from '../../../../schema/gen/coordination.ts';
 import type { Command, ReadId } from '../../../../schema/gen/log.ts';
 import type { Merge } from '../../../../schema/gen/map.ts';
@@ -45,6 +45,7 @@ import {
   withSession,
   write,
 } from '../../test/testing-bed.ts';
+import { headStartMs } from '../../waiters/reruns.ts';
 
 const accounts = template('account', any, any);
 

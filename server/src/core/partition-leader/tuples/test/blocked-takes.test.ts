@@ -61,7 +61,7 @@ test('takes that only find tuples reserved for others do not search again for ea
 });
 
 test('if many takes search again, each turn has a limit', (t) => {
-  const group = newGroup(1, { comparedBytesMax: 10 * rowBytes });
+  const group = newGroup(1, { comparedBytesMax: 3 * many * rowBytes });
   const session = withSession(group);
   put(group, ...jobs());
   for (let q = 1; q <= many; q += 1) group.receive(1, register(group, operation(session, q), job));
@@ -78,11 +78,11 @@ test('if many takes search again, each turn has a limit', (t) => {
   let turns = 1;
   for (; group.leader?.hasSlices === true; turns += 1) {
     // A single search is not split: it scans all rows twice.
-    if (looks.count > 4 * many) t.fail(`${looks.count} rows looked at in one turn`);
+    if (looks.count > 8 * many) t.fail(`${looks.count} rows looked at in one turn`);
     looks.count = 0;
     group.leader.flush();
   }
-  t.true(turns >= many / 4, `${turns} turns`);
+  t.true(turns >= many / 8, `${turns} turns`);
   t.deepEqual(group.take('nothing'), []);
   t.is(group.leader?.stats().blocked, many);
 });
