@@ -33,6 +33,12 @@ export class SetMap<Key, Value> {
     if (values?.delete(value) && values.size === 0) this.#sets.delete(key);
   }
 
+  /** Makes a key the last one of `keys`. */
+  moveToEnd(key: Key): void {
+    const values = this.#sets.get(key);
+    if (values !== undefined && this.#sets.delete(key)) this.#sets.set(key, values);
+  }
+
   /** Removes a key, and returns its values. */
   take(key: Key): ReadonlySet<Value> {
     const values = this.get(key);

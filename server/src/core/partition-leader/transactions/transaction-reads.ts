@@ -466,13 +466,16 @@ export class TransactionReads {
 
   #finderFor({ visitor, transaction }: PendingRead, { min, max }: Query, plan: Plan): Finder {
     const { handsOver, isOnlyPartition } = transaction;
+    const gone = plan.drafts.flatMap(({ row, isTaken }) => (isTaken ? row : []));
     return new Finder(this.#context, {
       isAhead: aheadOf(visitor),
       isBehind: (other) => !visitor.isServed && this.#waiters.isBehind(visitor, other),
       // G4: the transaction may need all its tuples. But several partitions would compete for the same share.
       wanted: isOnlyPartition ? max : 1,
-      gone: plan.drafts.flatMap(({ row, isTaken }) => (isTaken ? row : [])),
-      needed: handsOver ? 0 : min,
+      gone,
+      // Its first read gets what a plain take would.
+      needed: handsOver || gone.length === 0 ? 0 : min,
+      isLastSearch: isLastSearch(transaction),
     });
   }
 
@@ -517,8 +520,10 @@ export class TransactionReads {
       isHeldBack: runnable.length < own.length || this.#mayHoldBack(query),
     };
     const set = { ...this.#tuplesOf(found), templates, taken, ...lacking };
-    const shortage =
-      isShort && call.transaction.willWait ? this.#shortageOfTake(query, plan, found) : undefined;
+    // These tuples may hold back others, which its next read then finds.
+    const mustWait =
+      lacking && call.transaction.willWait && !(lacking.isHeldBack && free.length > 0);
+    const shortage = mustWait ? this.#shortageOfTake(query, plan, found) : undefined;
     const { waiter } = call.visitor;
     if (waiter?.isSpread) waiter.seen = fingerprintOf(free);
     // The router must not put later tuples of other partitions in the place of those that do not fit.
@@ -614,15 +619,10 @@ export class TransactionReads {
   }
 
   /** A3: after an outage, the delay of a match can be over although no entry has ended it yet. */
-  #hasOverdueDelays({
-    transaction: { place, procedure, willWait },
-    arrivalMs,
-  }: PendingRead): boolean {
+  #hasOverdueDelays({ transaction, arrivalMs }: PendingRead): boolean {
     const { state, ports, nowMs } = this.#context;
-    const isLastSearch = place?.isJob === true && procedure !== undefined && !willWait;
-    return (
-      isLastSearch && state.tuples.deadlines.nextMs <= ports.timestampMs() - (nowMs - arrivalMs)
-    );
+    const arrivedAtMs = ports.timestampMs() - (nowMs - arrivalMs);
+    return isLastSearch(transaction) && state.tuples.deadlines.nextMs <= arrivedAtMs;
   }
 
   /** G4: a take must use a new share at once, because the limiter soon gives it to other partitions. */
@@ -792,6 +792,11 @@ export class TransactionReads {
       this.#context.answer(from, message.call, { kind: 'rejected', ...rejection }),
     );
   }
+}
+
+/** A3: whether the server searches for a job whose wait has timed out. */
+function isLastSearch({ place, procedure, willWait }: Reading): boolean {
+  return place?.isJob === true && procedure !== undefined && !willWait;
 }
 
 function holdMsOf({ conflicts, lastAttemptMs = 0 }: Reading): number {

@@ -51,6 +51,8 @@ export interface Taker {
   /** In a transaction: the stored tuples that it has taken, and how many more it needs. They hold no others back. */
   readonly gone?: readonly Row[];
   readonly needed?: number;
+  /** A3: whether it also gets the jobs that an order or a limit holds back. */
+  readonly isLastSearch?: boolean;
 }
 
 const firstTaker: Taker = { isAhead: () => false, isBehind: () => false };
@@ -182,7 +184,8 @@ export class Finder {
   ): Found | undefined {
     const { queues } = this.#context;
     const template = query.template.ranked?.[rank] ?? query.template;
-    const plan = query.order === undefined ? queues.plan(query.space, template) : undefined;
+    const usesQueues = query.order === undefined && !this.#taker.isLastSearch;
+    const plan = usesQueues ? queues.plan(query.space, template) : undefined;
     if (plan !== undefined) {
       const walk = new QueueWalk(this.#context, query, rank, plan, this.#known);
       const found = this.#collect(query, walk, filter, better);
@@ -229,7 +232,7 @@ export class Finder {
       if (filter?.(row) === false || betterRows?.has(row)) return false;
       if (!this.isUnlocked(row, timestampMs)) locked.push(row);
       else if (this.isReserved(row, query) || this.isPromised(row)) return false;
-      else if (queues.admits(row)) return true;
+      else if (this.#taker.isLastSearch || queues.admits(row)) return true;
       else hasHeldBack = true;
       return false;
     };

@@ -44,9 +44,9 @@ const offsets = new FieldOffsets();
 export class WaitQueue {
   readonly #context: QueueContext;
   readonly #lanes = new Map<string, Lane>();
-  readonly #index = new WaitingIndex<Lane>((lane) => this.#due.add(lane));
+  readonly #index = new WaitingIndex<Lane>((lane) => this.recheck(lane));
   /** The lanes that must search, because they may have missed a match. */
-  readonly #due = new Set<Lane>();
+  readonly #due = new SetMap<SpaceId, Lane>();
   readonly #byQueue = new SetMap<Queue, Lane>();
   readonly #blocking = new Set<Lane>();
   readonly #needingSeveral = new Set<Lane>();
@@ -105,7 +105,7 @@ export class WaitQueue {
 
   /** Lets the first waiter of a lane search soon. */
   recheck(lane: Lane): void {
-    if (lane.first !== undefined) this.#due.add(lane);
+    if (lane.first !== undefined) this.#due.add(lane.space, lane);
   }
 
   /** Call it when waiters that have kept tuples from others may no longer do so. */
@@ -160,24 +160,27 @@ export class WaitQueue {
     }
   }
 
-  /** Lets lanes search, until they have compared about `bytesMax`. */
+  /** Lets lanes search, until they have compared about `bytesMax`. Spaces take turns. */
   resume(bytesMax: number): void {
     const end = matching.bytes + bytesMax;
-    for (const lane of this.#due) {
-      if (matching.bytes >= end) return;
-      // A search costs something even if it finds no tuple to compare.
-      matching.bytes += rowBytes;
-      this.#due.delete(lane);
-      const { head } = lane;
-      head.service.search(head);
-      if (head.lane === undefined) this.recheck(lane);
-    }
+    for (const space of this.#due.keys())
+      for (const lane of this.#due.get(space)) {
+        // A search costs something even if it finds no tuple to compare.
+        matching.bytes += rowBytes;
+        this.#due.delete(space, lane);
+        const { head } = lane;
+        head.service.search(head);
+        if (head.lane === undefined) this.recheck(lane);
+        if (matching.bytes < end) continue;
+        this.#due.moveToEnd(space);
+        return;
+      }
   }
 
   /** The first waiter that matches a tuple which is about to be written, unless it must search. */
   firstFor(space: SpaceId, bytes: Uint8Array): Waiter | undefined {
     const lane = this.#index.first(space, bytes, offsets.scan(bytes));
-    return lane === undefined || this.#due.has(lane) ? undefined : lane.head;
+    return lane === undefined || this.#due.get(space).has(lane) ? undefined : lane.head;
   }
 
   /** The first waiter that a tuple can serve, now or when it is released. */
@@ -251,7 +254,7 @@ export class WaitQueue {
     const lanes = new Set(queues.flatMap((queue) => [...this.#byQueue.get(queue)]));
     for (const lane of [...lanes].sort(compareRanked)) {
       this.followQueues(lane);
-      this.#due.add(lane);
+      this.recheck(lane);
     }
   }
 
@@ -261,7 +264,7 @@ export class WaitQueue {
         last = lane.head;
         matching.bytes += rowBytes;
         if (matching.bytes < work.comparedEnd) last.service.search(last);
-        else this.#due.add(lane);
+        else this.recheck(lane);
       }
   }
 
@@ -312,7 +315,7 @@ export class WaitQueue {
   #drop(lane: Lane): void {
     if (lane.key !== undefined) this.#lanes.delete(lane.key);
     this.#index.remove(lane);
-    this.#due.delete(lane);
+    this.#due.delete(lane.space, lane);
     this.#needingSeveral.delete(lane);
     this.#leaveQueues(lane);
   }

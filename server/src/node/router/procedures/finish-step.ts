@@ -80,8 +80,7 @@ function* takeMatches(
     matches.tuples.push(...answer.tuples.map(({ bytes }) => bytes));
     matches.takes.push({ kind: 'take', reads: readsOf(answer) });
     matches.reads.push(...readsOf(answer));
-    const isShort = answer.tuples.length < max && !answer.isCut;
-    if (isShort || matches.tuples.length === need.count) return matches;
+    if (answer.tuples.length === 0 || matches.tuples.length === need.count) return matches;
   }
 }
 

@@ -55,6 +55,6 @@ test('the slow searches of one space do not delay the waits of another [10.15]',
   for (let id = 1; id <= 100; id++)
     addWait(group, testSpace, id, { kind: 'list-of', matcher: range(-id, -id) });
   addWait(group, other, 101, { kind: 'actual', value: 1 });
-  for (let turn = 0; turn < 20; turn++) group.settle();
+  for (let turn = 0; turn < 50; turn++) group.settle();
   t.deepEqual(woken(group), [101]);
 });

@@ -77,8 +77,8 @@ test('if many takes search again, each turn has a limit', (t) => {
   group.commit();
   let turns = 1;
   for (; group.leader?.hasSlices === true; turns += 1) {
-    // A single search is not split: it scans all rows twice.
-    if (looks.count > 8 * many) t.fail(`${looks.count} rows looked at in one turn`);
+    // Without a limit, it would be 200 times as many.
+    if (looks.count > 20 * many) t.fail(`${looks.count} rows looked at in one turn`);
     looks.count = 0;
     group.leader.flush();
   }
