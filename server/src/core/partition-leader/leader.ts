@@ -315,8 +315,10 @@ export class Leader implements RowObserver {
     outcome: Outcome,
   ): void {
     if (settle !== undefined) this.#context.applied(settle);
-    // A commit must end its reservation first. Otherwise waiters come before the calls that this entry lets continue.
-    if (command.kind !== 'commit' || !this.#context.reservations.hasScopes) this.#settle();
+    // Waiters come before the calls that this entry lets continue. But a commit must first end its reservation, and its
+    // increments must not count as pending when they are stored.
+    const isPending = this.#context.reservations.hasScopes || this.#waiters.amounts.size > 0;
+    if (command.kind !== 'commit' || !isPending) this.#settle();
     settle?.(outcome, index);
     this.#claims.applied(command, outcome);
     if (command.kind === 'set-clock') this.#context.queues.reset();
