@@ -30,6 +30,7 @@ import type { SentChange } from '../tuples/changes.ts';
 import type { Takes } from '../tuples/takes.ts';
 import type { Blocker } from '../wait-queue/parked-calls.ts';
 import { aheadOf, type Reservation } from '../wait-queue/reservations.ts';
+import { retryOf } from '../waiters/call-waiters.ts';
 import { TransactionWaiter } from '../waiters/transaction-waiter.ts';
 import type { Visitor, WaitingTransactions } from '../waiters/waiting-transactions.ts';
 import { amountsOf, Increments } from './increments.ts';
@@ -131,6 +132,8 @@ export class Parts {
     const visitor = this.#waiters.visit(space, request.age, request.place, isQueued);
     const prefers = isQueued ? this.#increments.preferenceOf(visitor) : undefined;
     const hasReads = request.reads.length > 0;
+    if (hasReads && this.#waiters.count > 0)
+      this.#context.parked.unpark(retryOf(space, request.age));
     planChanges(
       this.#context,
       { space, changes, isForRead: false, hasReads, mayWait, prefers },

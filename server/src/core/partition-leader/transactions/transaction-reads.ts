@@ -521,8 +521,8 @@ export class TransactionReads {
     };
     const set = { ...this.#tuplesOf(found), templates, taken, ...lacking };
     // These tuples may hold back others, which its next read then finds.
-    const mustWait =
-      lacking && call.transaction.willWait && !(lacking.isHeldBack && free.length > 0);
+    const { willWait, handsOver } = call.transaction;
+    const mustWait = lacking && willWait && (handsOver || !lacking.isHeldBack || free.length === 0);
     const shortage = mustWait ? this.#shortageOfTake(query, plan, found) : undefined;
     const { waiter } = call.visitor;
     if (waiter?.isSpread) waiter.seen = fingerprintOf(free);

@@ -7,7 +7,7 @@ import { lockedTooLong } from '../context/admission.ts';
 import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead } from '../context/open-reads.ts';
-import { type CallWaiters, runAgain } from '../waiters/call-waiters.ts';
+import { type CallWaiters, retryOf, runAgain } from '../waiters/call-waiters.ts';
 import type { WaitingTransactions } from '../waiters/waiting-transactions.ts';
 
 export class Validations {
@@ -23,6 +23,7 @@ export class Validations {
 
   receive(from: RouterId, received: Validate): void {
     const message = this.#withOwnReads(received);
+    this.#context.parked.unpark(retryOf(message.space, message.age));
     const isUnchanged = this.#calls.isUnchanged(from, message.call);
     if (isUnchanged !== undefined && !message.waits) this.#endWait(from, message, isUnchanged);
     else if (message.waits) this.#calls.enter(from, message);

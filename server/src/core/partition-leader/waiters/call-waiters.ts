@@ -1,5 +1,5 @@
 /** Lets transactions without a job wait in a call (protocol Q). It is answered with a conflict when they should run again. */
-import { type CallId, callKey, type RouterId } from '../../../base/ids.ts';
+import { type CallId, callKey, type RouterId, type SpaceId } from '../../../base/ids.ts';
 import { agesPerMs } from '../../../base/limits.ts';
 import type { Answer, Validate } from '../../../schema/gen/coordination.ts';
 import { describeRejection, rejected } from '../../../schema/rejections.ts';
@@ -15,9 +15,15 @@ const rerunMsMax = 30_000;
 
 export const runAgain: Answer = { kind: 'rejected', ...describeRejection(rejected('conflict')) };
 
+/** What a woken transaction without a place parks on until it commits or waits again. Only its age identifies it. */
+export function retryOf(space: SpaceId, age: number): string {
+  return `retry ${age} in space ${space}`;
+}
+
 interface Caller {
   readonly from: RouterId;
   readonly call: CallId;
+  readonly age: number;
 }
 
 export class CallWaiters implements Alarm {
@@ -33,7 +39,7 @@ export class CallWaiters implements Alarm {
   }
 
   enter(from: RouterId, message: Validate): void {
-    const { call, space, age, place, reads, isSpread = false } = message;
+    const { call, space, age, place, reads, isSpread = false, isProcedure } = message;
     const { charges } = this.#context;
     // Reads without room are polled instead.
     const noRoom = place && rejectionOfMemory(this.#context, space, 'waits');
@@ -57,9 +63,10 @@ export class CallWaiters implements Alarm {
       alarm: this,
     });
     this.#byCall.set(callKey(from, call), waiter);
-    this.#callers.set(waiter, { from, call });
+    this.#callers.set(waiter, { from, call, age });
     if (place !== undefined) charges.set(waiter, chargeOf(message, 'waits'));
-    this.#waiters.enter(waiter, { kept: place?.kept, fairKey: undefined, reads });
+    const onlyReads = isProcedure && place === undefined;
+    this.#waiters.enter(waiter, { kept: place?.kept, fairKey: undefined, reads, onlyReads });
   }
 
   /** Whether a call still waits, and none of its reads has changed. */
@@ -84,10 +91,11 @@ export class CallWaiters implements Alarm {
 
   ring(waiter: TransactionWaiter): void {
     const { parked, nowMs } = this.#context;
+    const age = this.#callers.get(waiter)?.age;
+    const leave = (): void => this.#waiters.leave(waiter);
     this.#answer(waiter);
-    // Without a place, its next run cannot be recognized.
-    const untilMs = nowMs + (waiter.need === undefined ? headStartMs : rerunMsMax);
-    parked.park(waiter, () => this.#waiters.leave(waiter), { untilMs });
+    if (waiter.need !== undefined) parked.park(waiter, leave, { untilMs: nowMs + rerunMsMax });
+    else parked.park(retryOf(waiter.space, age ?? 0), leave, { untilMs: nowMs + headStartMs });
   }
 
   stop(waiter: TransactionWaiter): void {

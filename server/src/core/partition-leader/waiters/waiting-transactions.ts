@@ -23,6 +23,8 @@ interface Entering {
   readonly fairKey: FairKey | undefined;
   /** Its reads in this partition. Undefined if they are lost, so that it must run again. */
   readonly reads: readonly ReadId[] | undefined;
+  /** Set for a read of the router. It uses nothing up, so it need not run in turn. */
+  readonly onlyReads?: boolean | undefined;
 }
 
 /** A transaction that reads or commits here. */
@@ -94,7 +96,7 @@ export class WaitingTransactions {
     }
     this.#byOwner.set(waiter.owner, waiter);
     this.#turns.enqueue(waiter);
-    this.#watch(waiter, entering.reads);
+    this.#watch(waiter, entering);
   }
 
   /**
@@ -114,11 +116,12 @@ export class WaitingTransactions {
     });
   }
 
-  #watch(waiter: TransactionWaiter, reads: readonly ReadId[] | undefined): void {
+  #watch(waiter: TransactionWaiter, { reads, onlyReads }: Entering): void {
     const { openReads, leadership } = this.#context;
     const changed = (cause: TupleId | 0): void => {
       waiter.isStale = true;
-      this.#reruns.add(waiter, cause, this.#context.nowMs);
+      if (onlyReads) this.#turns.wake(waiter);
+      else this.#reruns.add(waiter, cause, this.#context.nowMs);
     };
     const isLost = reads?.some((read) => read.leadership !== leadership);
     if (reads === undefined || isLost) this.#turns.wake(waiter);
