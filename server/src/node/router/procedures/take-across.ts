@@ -23,16 +23,17 @@ export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
     if (chosen.kind !== 'found') {
       if (!isConflict(chosen)) return chosen;
     } else if (chosen.place !== undefined) {
-      own.place = chosen.place;
+      // The call may have waited in one partition until that split.
+      const waitedMs = own.place ? 0 : Math.floor(request.waitedMs ?? 0);
+      own.place = { ...chosen.place, sinceMs: chosen.place.sinceMs - waitedMs };
       const end = yield* perform(own.watch([]));
       if (!isConflict(end)) return end;
       continue;
     } else if (chosen.tuples.length >= min) {
+      // Its holds have the tuples now. Otherwise its own reservation would keep them from the hand-over.
+      own.leave();
       const answer = yield* handOver(own, request, chosen.tuples, readsOf(chosen));
-      if (answer !== undefined && !isConflict(answer)) {
-        own.leave();
-        return answer;
-      }
+      if (answer !== undefined && !isConflict(answer)) return answer;
     } else if (chosen.isCut) {
       own.forget(readsOf(chosen));
       own.leave();
