@@ -42,6 +42,8 @@ export interface House {
   changes(): number;
   /** Whether a split or a merge has begun, and has not ended. */
   isChanging(): boolean;
+  /** The server itself, for tests that control its churn or count its work. */
+  readonly server: ContractServer;
 }
 
 type Partitions = contract.DescribeNodeResponse['partitions'];
@@ -67,17 +69,20 @@ interface Host {
 }
 
 let isSharing = false;
+let sharedChangesMax = 0;
 /** The host that the next test without options gets. */
 let idle: Host | undefined;
 
 /**
  * Lets the tests of a file reuse a node in turn, because a cluster needs longer to start than most tests to run. Each
  * test gets a new space `jobs` and new clients, but the clock and the counters of the node continue. A test gets its
- * own node if it passes options, even `{}`. A node is not used again after a failure, a split or a restart.
+ * own node if it passes options, even `{}`. A node is not used again after a failure, a restart, or more than
+ * `changesMax` splits and merges.
  */
-export function shareNodes(): void {
+export function shareNodes(changesMax = 0): void {
   // Churn would use up the numbers of partitions.
-  isSharing = setup !== 'churning';
+  isSharing = setup !== 'churning' || changesMax > 0;
+  sharedChangesMax = changesMax;
 }
 
 async function startHost(t: ExecutionContext, options: HouseOptions = {}): Promise<Host> {
@@ -123,7 +128,7 @@ export async function startHouse(t: ExecutionContext, options?: HouseOptions): P
   const ends: (() => unknown)[] = [];
   t.teardown(async () => {
     for (const end of ends) await end();
-    if (!isShared || idle !== undefined || !t.passed || host.isClosed || changes() > 0)
+    if (!isShared || idle !== undefined || !t.passed || host.isClosed || changes() > sharedChangesMax)
       return node.close();
     await dropSpaces(host);
     idle = host;
@@ -151,7 +156,7 @@ export async function startHouse(t: ExecutionContext, options?: HouseOptions): P
   const changes = (): number => map.lineage.layout + (map.pendingChange === undefined ? 0 : 1);
   const isChanging = (): boolean => map.pendingChange !== undefined;
   const layout = { mergeAll, changes, isChanging };
-  return { node, client, space, bare, bareClient, sdkClient, partitions, ...layout };
+  return { node, client, space, bare, bareClient, sdkClient, partitions, server, ...layout };
 }
 
 async function undoSplits(node: TestNode, { map, peerTransport }: ContractServer): Promise<void> {

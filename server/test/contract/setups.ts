@@ -16,6 +16,7 @@ export interface ContractServer extends TestedServer, Pick<RunningNode, 'map' | 
   /** The client addresses of the nodes that lead partitions. Default: `address`. */
   readonly leaderAddresses?: readonly string[];
   readonly withoutChurn?: Churned['withoutChurn'];
+  readonly tryChange?: Churned['tryChange'];
 }
 
 interface ServerOptions {

@@ -34,11 +34,7 @@ export async function churn(
   { pauseMsMax, onBegin, signal, isPaused }: ChurnOptions,
 ): Promise<void> {
   for (let rounds = 0; signal?.aborted !== true; rounds += 1) {
-    const { lineage, pendingChange } = node.map;
-    const isMerge = randomInt(splitsMax) < lineage.splits.length;
-    const command = pendingChange
-      ? undefined
-      : await (isMerge ? merge(lineage) : split(node, lineage));
+    const command = await nextChange(node);
     if (command !== undefined && !isPaused?.())
       node.peerTransport.change(
         command,
@@ -48,11 +44,20 @@ export async function churn(
   }
 }
 
+/** A random split or merge. Undefined if the chosen one is not possible now. */
+async function nextChange(node: Churning): Promise<MapCommand | undefined> {
+  const { lineage, pendingChange } = node.map;
+  if (pendingChange) return undefined;
+  return randomInt(splitsMax) < lineage.splits.length ? merge(lineage) : await split(node, lineage);
+}
+
 export interface Churned {
   /** Ends the churn, and closes the server. */
   close(): Promise<void>;
   /** Begins no change until `run` has ended. */
   withoutChurn(run: () => Promise<void>): Promise<void>;
+  /** Tries to begin a change now, also during `withoutChurn`. */
+  tryChange(): Promise<void>;
 }
 
 /** Churns a server in this process. */
@@ -71,6 +76,10 @@ export function churned(
       return run().finally(() => {
         pauses -= 1;
       });
+    },
+    tryChange: async () => {
+      const command = await nextChange(server);
+      if (command !== undefined) server.peerTransport.change(command, () => undefined);
     },
     close: () => {
       stopping.abort();
