@@ -190,6 +190,7 @@ export class MeshCluster extends Cluster {
       attach: (router) =>
         partitions.attach({
           id: router.id,
+          finishesSteps: router.finishesSteps,
           leadership: (partition, epoch) => router.leadership(partition, epoch),
           linkBroken: (partition) => router.linkBroken(partition),
           deliver: (messages) => {

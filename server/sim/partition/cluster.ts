@@ -359,6 +359,7 @@ export class Cluster {
     const life = node.lives;
     const detach = host.dispatcher.attach({
       id: router.id,
+      finishesSteps: router.finishesSteps && at === node,
       leadership: (partition, epoch) => {
         if ((this.epochs.get(partition) ?? 0) < epoch) {
           this.epochs.set(partition, epoch);
