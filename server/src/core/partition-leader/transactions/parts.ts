@@ -165,8 +165,10 @@ export class Parts {
       if (prepared.length > 0) parked.unpark(command);
       openReads.pin(reads, -1);
       const intent = command.kind === 'prepare' ? state.intents.get(command.attempt) : undefined;
-      if (place !== undefined && intent !== undefined) this.#places.set(intent, place);
-      else if (outcome.kind === 'result' && outcome.result.kind === 'committed')
+      if (place !== undefined && intent !== undefined) {
+        this.#places.set(intent, place);
+        this.#waiters.prepared(part.space, place, footprint.effects);
+      } else if (outcome.kind === 'result' && outcome.result.kind === 'committed')
         this.#waiters.committed(part.space, place, footprint.effects);
       done(outcome);
     });

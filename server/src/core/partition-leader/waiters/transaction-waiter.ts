@@ -91,6 +91,8 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   isStale = false;
   isWoken = false;
   hasArrived = false;
+  /** Q4: whether it has found its record, and so widened the window of its readers. */
+  hasFound = false;
   isGone = false;
   /** The first tuple that it was woken for. */
   wokenFor: TupleId | undefined = undefined;

@@ -175,8 +175,9 @@ export class Turns implements Service<TransactionWaiter> {
   /** Call it when a waiter has found what it needs, before it is removed. */
   served(waiter: TransactionWaiter, isChanged: (tuple: TupleId) => boolean): void {
     const [tuple] = waiter.reservation?.scope.tuples ?? [];
-    if (tuple !== undefined && !waiter.takes && !waiter.isCounted)
-      this.windows.grow(tuple, isChanged(tuple));
+    if (tuple === undefined || waiter.takes || waiter.isCounted || waiter.hasFound) return;
+    waiter.hasFound = true;
+    this.windows.grow(tuple, isChanged(tuple));
   }
 
   #count(waiter: TransactionWaiter, by: 1 | -1): void {

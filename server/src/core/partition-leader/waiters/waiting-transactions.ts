@@ -201,12 +201,18 @@ export class WaitingTransactions {
     return tuple !== undefined && this.#turns.windows.isExclusive(tuple);
   }
 
+  /** Call it when a transaction has prepared these effects here. The end of its job's wait can precede the outcome. */
+  prepared(space: SpaceId, place: Place, effects: readonly Effect[]): void {
+    const waiter = this.get(space, ownerOf(place));
+    if (waiter !== undefined)
+      this.#turns.served(waiter, (tuple) => effects.some((each) => each.tuple === tuple));
+  }
+
   /** Call it when a transaction has committed these effects here. */
   committed(space: SpaceId, place: Place | undefined, effects: readonly Effect[]): void {
-    const waiter = place && this.get(space, ownerOf(place));
-    if (waiter === undefined) return;
-    this.#turns.served(waiter, (tuple) => effects.some((each) => each.tuple === tuple));
-    this.leave(waiter);
+    if (place === undefined) return;
+    this.prepared(space, place, effects);
+    this.leave(this.get(space, ownerOf(place)));
   }
 
   /** For `Asker`. */
