@@ -108,8 +108,11 @@ export class Bank {
     if (seen === undefined || id === undefined) return;
     const left = this.beginSurvey('final state')(seen.partitions.map(seen.stateOfPartition), id);
     const seat = left.find((tuple) => itemOf(tuple).tag === 'seat');
-    const waiting = left.find(({ job }) => job?.wait !== undefined);
-    if (seat && waiting) record.say('progress', `order ${waiting.id} waits beside seat ${seat.id}`);
+    const waiting = left.find(({ state }) => state === 'waiting');
+    // Q5: the workers have gone, so the queue skips the orders behind one that it has woken.
+    const isStalled = left.some(({ job }) => job?.wait?.isWoken && job.wait.need);
+    if (seat && waiting && !isStalled)
+      record.say('progress', `order ${waiting.id} waits beside seat ${seat.id}`);
     checkBank(this.#teller.books, record, !tap.isBlind);
   }
 

@@ -2,9 +2,11 @@
  * Transactions that take and wait. A customer pays for a seat with a coin. The job of an order holds a seat in a step,
  * and turns that hold into a ticket when it completes.
  */
+import { counterOf } from '../../src/base/ids.ts';
+import { waitOfTransaction } from '../../src/node/router/request.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { outcomeOf } from '../router-client.ts';
-import { endOf } from '../shop/ends.ts';
+import { endOf, placeOf } from '../shop/ends.ts';
 import { templateOf } from './books.ts';
 import { space, type Teller } from './teller.ts';
 
@@ -29,15 +31,21 @@ export async function claim(
 export async function buy(teller: Teller): Promise<void> {
   const { random, record } = teller;
   const tags = random.chance(1, 2) ? ['seat', 'coin'] : ['coin', 'seat'];
+  // The others use `tx.retry`.
+  const willWait = random.chance(2, 3);
   let hasWaited = false;
   const { outcome } = await teller.transact('purchase', async (tx) => {
     const ids = new Map<string, number | undefined>();
-    for (const tag of tags) ids.set(tag, (await tx.take(templateOf(tag)))?.id);
+    for (const tag of tags) {
+      ids.set(tag, (await tx.take(templateOf(tag), willWait))?.id);
+      if (willWait && ids.get(tag) === undefined) break;
+    }
     const [amount, version] = [ids.get('seat'), ids.get('coin')];
     if (amount && version) tx.set('write', { tag: 'ticket', key: 0, amount, version });
+    else if (willWait && tx.conflicts > 2) tx.wait = () => teller.watch([], 0, tx.place);
     else {
       hasWaited = true;
-      tx.wait = (reads) => teller.watch(reads, 500);
+      tx.wait = (reads) => teller.watch(reads, 500, tx.place);
     }
   });
   if (outcome === 'committed' && hasWaited) record.count('a transaction waited for its tuples');
@@ -81,14 +89,15 @@ export async function serve(teller: Teller): Promise<void> {
 
 /** Returns whether the step has committed. */
 async function holdSeat(teller: Teller, job: StoredTuple): Promise<boolean> {
+  const willWait = counterOf(job.id) % 3 > 0;
   const { outcome } = await teller.transact('step', async (tx) => {
     tx.settle(job, 'hold');
-    const seat = await tx.take(templateOf('seat'));
-    const wait = { name: '', template: undefined, count: 0, timeoutMs: undefined };
+    tx.place ??= placeOf(job);
+    const seat = await tx.take(templateOf('seat'), willWait);
     if (seat) tx.set('write', { tag: 'hold', key: job.id, amount: seat.id, version: 0 });
     else
       tx.wait = async (reads) =>
-        outcomeOf(await teller.client.call(endOf(space, job, { kind: 'wait', ...wait, reads })));
+        outcomeOf(await teller.client.call(endOf(space, job, waitOfTransaction(reads, tx.place))));
   });
   if (outcome === 'settled') teller.record.count('a job waited in a transaction');
   return outcome === 'committed';

@@ -9,7 +9,7 @@ import {
   type RequestedTransaction,
   type RequestedTuple,
 } from '../../src/node/router/request.ts';
-import type { ReadId } from '../../src/schema/gen/log.ts';
+import type { Place, ReadId } from '../../src/schema/gen/log.ts';
 import type { StoredTuple, TupleState } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';
 import { outcomeOf, RouterClient, type RouterPlace } from '../router-client.ts';
@@ -35,7 +35,9 @@ export class Transaction implements RequestedTransaction {
   readonly reads: ReadId[] = [];
   readonly versions: Version[] = [];
   readonly writes: Fields[] = [];
-  /** Set to wait until a read changes, instead of committing. Returns `CONFLICT` to run again. */
+  /** Its place in a wait queue, once it has lacked tuples. */
+  place: Place | undefined;
+  /** Set to wait for its turn or until a read changes, instead of committing. Returns `CONFLICT` to run again. */
   wait: ((reads: readonly ReadId[]) => Promise<string>) | undefined;
   readonly #teller: Teller;
 
@@ -62,10 +64,12 @@ export class Transaction implements RequestedTransaction {
     return answer.kind === 'counted' ? answer.count : 0;
   }
 
-  async take(template: Uint8Array): Promise<Item | undefined> {
-    const query = { template, max: 1, min: 1, waitMs: 0, states, takes: true };
+  /** With `willWait`, it must wait with its `place` if there is no match. */
+  async take(template: Uint8Array, willWait = false): Promise<Item | undefined> {
+    const query = { template, max: 1, min: 1, waitMs: 0, states, takes: true, willWait };
     const answer = await this.#read({ kind: 'read', space, ...query, transaction: this.request() });
     const reads = answer.kind === 'found' ? answer.reads?.filter(({ taken }) => taken > 0) : [];
+    if (answer.kind === 'found') this.place = answer.place ?? this.place;
     if (reads?.length) this.changes.push({ kind: 'take', reads });
     return itemsIn(answer)[0];
   }
@@ -90,7 +94,8 @@ export class Transaction implements RequestedTransaction {
 
   /** A copy, because a request must not change before its answer. */
   request(reads: readonly ReadId[] = []): RequestedTransaction {
-    return { age: this.age, conflicts: this.conflicts, changes: [...this.changes], reads };
+    const { age, conflicts, place } = this;
+    return { age, conflicts, place, changes: [...this.changes], reads };
   }
 
   async #read(request: Request): Promise<Answer> {
@@ -149,16 +154,20 @@ export class Teller {
 
   async transact<T>(name: string, body: (tx: Transaction) => Promise<T> | T): Promise<Ended<T>> {
     const age = this.#firstAge + this.books.now();
+    let place: Place | undefined;
     for (let conflicts = 0; ; conflicts += 1) {
-      const ended = await this.#run(name, new Transaction(this, age, conflicts), body);
+      const tx = new Transaction(this, age, conflicts);
+      tx.place = place;
+      const ended = await this.#run(name, tx, body);
+      ({ place } = tx);
       if (ended.outcome !== 'CONFLICT' || conflicts === conflictsMax) return ended;
       this.record.count('a transaction ran again');
     }
   }
 
-  /** Waits until one of these reads changes. Returns `CONFLICT` if one has. */
-  async watch(reads: readonly ReadId[], waitMs: number): Promise<string> {
-    const request = commitOf(space, { age: undefined, conflicts: 0, changes: [], reads });
+  /** Returns `CONFLICT` when one of these reads changes. With a place, also when its turn comes or the time is over. */
+  async watch(reads: readonly ReadId[], waitMs: number, place?: Place): Promise<string> {
+    const request = commitOf(space, { age: undefined, conflicts: 0, changes: [], reads, place });
     const outcome = outcomeOf(await this.client.call({ ...request, waitMs }));
     return outcome === 'committed' ? 'unchanged' : outcome;
   }

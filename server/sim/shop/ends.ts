@@ -7,6 +7,7 @@ import {
   type SpaceRef,
   transactionOf,
 } from '../../src/node/router/request.ts';
+import type { Place } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 
 export type ClaimEnd =
@@ -24,4 +25,11 @@ export function endOf(
   }
   const items = [{ tuple, revision, outcome: end }];
   return { kind: 'settle', space, operation: undefined, items, many: false };
+}
+
+/** The place with which a woken job runs. The edge derives it in the same way. */
+export function placeOf({ id, writtenAtMs, job }: StoredTuple): Place | undefined {
+  const { isWoken, name, need, kept, priority } = job?.wait ?? {};
+  if (!isWoken || name !== '' || need === undefined) return undefined;
+  return { owner: id, isJob: true, priority, sinceMs: writtenAtMs, need, kept };
 }

@@ -33,11 +33,6 @@ export interface AskedWait {
   readonly timeoutMs: number | undefined;
 }
 
-/** Whether a split can divide the matches of a wait for several tuples. */
-export function canBeSpread({ signals, count }: AskedWait): boolean {
-  return count > 1 && signals !== undefined && signals.key === undefined;
-}
-
 export interface WorkflowClaim {
   readonly askedAt: number;
   readonly tuple: StoredTuple;

@@ -8,7 +8,6 @@ import type { RunRecord } from '../run-record.ts';
 import {
   type AskedSweep,
   type AskedWait,
-  canBeSpread,
   deadlineMs,
   decodeFields,
   isSelected,
@@ -43,7 +42,6 @@ interface AtRest {
   readonly states: readonly PartitionState[];
   readonly space: SpaceId;
   readonly setsClocks: boolean;
-  readonly hasMerged: boolean;
   /** If so, revisions of different tags cannot be compared, which `priorities` needs. */
   readonly areTagsApart: boolean;
 }
@@ -133,7 +131,7 @@ function checkWaiting({ books, record, states, space, left }: Run): void {
 
 /** Semantics 5.32: a job continues only when its wait is over, and always with the same result. */
 function checkWake(
-  { books, record, setsClocks, hasMerged }: Run,
+  { books, record, setsClocks }: Run,
   claim: WorkflowClaim,
   wait: AskedWait,
 ): void {
@@ -141,14 +139,7 @@ function checkWake(
   const say = (text: string): void => record.say('wakes', `job ${id}, ${wait.name}: ${text}`);
   const stepOf = ({ tuple }: WorkflowClaim) =>
     tuple.job?.steps.find(({ name }) => name === wait.name);
-  const claims = books.claimsOf(claim.tuple);
-  // A5: such a job runs again without the step. Its wait counts from the first of these claims.
-  if (claims.find((each) => each.wait === wait) !== claim) return;
-  const later = claims
-    .filter(({ tuple }) => tuple.revision > revision)
-    .filter((each) => !canBeSpread(wait) || stepOf(each));
-  if (claims.filter((each) => each.wait === wait).length > 1)
-    record.count('a job repeated a wait for tuples of several partitions');
+  const later = books.claimsOf(claim.tuple).filter(({ tuple }) => tuple.revision > revision);
   const steps = later.map(stepOf);
   const results = steps.map((step) => step && (step.tuples ?? []).map(decodeFields));
   if (new Set(results.map((each) => JSON.stringify(each))).size > 1) say('its result has changed');
@@ -156,18 +147,12 @@ function checkWake(
   if (later[0] === undefined || later[0].tuple.job?.stopReason !== undefined) return;
   const [taken] = results;
   const { signals, count, timeoutMs = Number.POSITIVE_INFINITY } = wait;
-  // Semantics 6.17: a merge can run the handler again.
-  if (taken === undefined && hasMerged && signals !== undefined) return;
   if (taken === undefined) say('the job has continued without this step');
   else if (taken.length === 0) {
     record.count(signals === undefined ? 'a job slept' : 'a wait timed out');
-    const [began, ...events] = books
+    const [began, woke] = books
       .eventsOf(claim.tuple)
       .filter(({ place }) => place.revision > revision);
-    const lastRevision = later[0].tuple.revision;
-    const woke = canBeSpread(wait)
-      ? events.findLast(({ place }) => place.revision < lastRevision)
-      : events[0];
     const waitedMs = (woke?.timestampMs ?? 0) - (began?.timestampMs ?? 0);
     if (waitedMs < timeoutMs && !setsClocks)
       say(`it has ended after ${waitedMs} of ${timeoutMs} ms`);

@@ -13,7 +13,6 @@ import type { ShopPlace } from './shop.ts';
 import {
   type AskedSweep,
   type AskedWait,
-  canBeSpread,
   deadlineMs,
   decodeFields,
   type Fields,
@@ -90,8 +89,7 @@ export class Workflows {
     const id = seen.map.space(space.name)?.id;
     if (id === undefined || tap.isBlind) return;
     const states = seen.partitions.map((partition) => seen.stateOfPartition(partition));
-    const hasMerged = seen.map.lineage.merges.length > 0;
-    const settings = { setsClocks, hasMerged, areTagsApart: this.#areTagsApart };
+    const settings = { setsClocks, areTagsApart: this.#areTagsApart };
     checkWorkflows({ books: this.#books, record, states, space: id, ...settings });
   }
 
@@ -135,13 +133,8 @@ export class Workflows {
     const { job } = claim.tuple;
     await this.#clients.pause(random.pick([5, 100]));
     const choice = random.below(10);
-    const { wait } = this.#books.claimsOf(claim.tuple).findLast((each) => each !== claim) ?? {};
-    const hasStep = job?.steps.some(({ name }) => name === wait?.name);
-    // A5: a handler comes to the same wait again.
-    if (wait && canBeSpread(wait) && !hasStep && job?.stopReason === undefined)
-      await this.#beginWait(claim, wait);
     // An ending job dies of this, and an ordinary one becomes ending.
-    else if (choice < (job?.stopReason === undefined ? 1 : 4))
+    if (choice < (job?.stopReason === undefined ? 1 : 4))
       await this.#settle(claim, { kind: 'fail', reason: 'never', retryMs: 0, isFinal: true });
     else if (job?.stopReason !== undefined || choice === 9)
       await this.#settle(claim, { kind: 'complete', changes: [] });
