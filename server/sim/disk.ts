@@ -107,6 +107,10 @@ export class SimDisk implements Disk {
     this.#planned.push({ call, kind });
   }
 
+  get isHung(): boolean {
+    return this.#hung !== undefined;
+  }
+
   /** From now on, calls do not complete until `answer`. */
   hang(): void {
     this.#hung ??= [];

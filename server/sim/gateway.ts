@@ -1,7 +1,7 @@
 /** One gateway of a simulated node: a router with the handlers of the API. */
 import { GrpcCode } from '@tuplet/proto';
 import type { Cancel } from '../src/base/environment.ts';
-import type { NodeId } from '../src/base/ids.ts';
+import type { CallId, NodeId } from '../src/base/ids.ts';
 import type { ClusterView } from '../src/core/cluster/cluster-view.ts';
 import { templateChecker } from '../src/edge/api/check-template.ts';
 import { Exchange, type ExchangeStream } from '../src/edge/api/exchange.ts';
@@ -147,12 +147,14 @@ export class SimGateway {
   }
 
   /** Passes a call to the router, without a connection. There is no answer if the gateway is killed. */
-  call(request: Request, answer: (answer: Answer) => void): void {
-    this.#process.after(1, () =>
-      this.#router.call(request, (found) => {
+  call(request: Request, answer: (answer: Answer) => void): Cancel {
+    let number: CallId | undefined;
+    this.#process.after(1, () => {
+      number = this.#router.call(request, (found) => {
         if (this.#process.alive) answer(found);
-      }),
-    );
+      });
+    });
+    return () => void this.#process.after(2, () => number && this.#router.cancel(number));
   }
 
   /** Whether a stream or a call of a worker is open. */

@@ -52,6 +52,8 @@ export class RunRecord {
   readonly counts: Counts = new Map();
   readonly trace: Trace;
   readonly recorder: Recorder;
+  /** The faults of the servers so far, including changes of leaders. */
+  faultCount = 0;
   readonly #lines: Line[] = [];
   readonly #violations: Violation[] = [];
   readonly #onLine: ((line: Line) => void) | undefined;
@@ -142,6 +144,7 @@ export class RunRecord {
 
   #record(line: Line): void {
     this.#lines.push(line);
+    if (line.kind === 'fault' && line.process === undefined) this.faultCount += 1;
     this.note(JSON.stringify(line));
     this.#onLine?.(line);
   }

@@ -99,7 +99,7 @@ export class Splits {
     this.#world.after(this.#random.between(1, 2 * settings.splitEveryMs), () => {
       if (!this.#world.isWorking) return;
       this.#define();
-      this.#begin();
+      if (this.#world.isStormy) this.#begin();
       this.run();
     });
   }

@@ -13,13 +13,12 @@ import type { Cluster } from './cluster.ts';
 import { ClusterNode } from './cluster-node.ts';
 import type { Gateways } from './gateways.ts';
 import type { ReplicaTaps } from './replica-taps.ts';
-import { type ClusterSettings, electionDisturbsMs, skewMsMax } from './settings.ts';
+import { type ClusterSettings, electionDisturbsMs, skewMsMax, wallOriginMs } from './settings.ts';
 
 /** How long a stopping node can take, in ms. */
 const closeMsMax = 10_000;
 
 const segmentBytes = 65_536;
-const wallOriginMs = 1_700_000_000_000;
 
 /** See the top of the file. */
 export class Machines {

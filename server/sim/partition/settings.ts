@@ -17,6 +17,9 @@ export const electionDisturbsMs = 6_000;
 /** Largest difference between the wall clocks of two nodes, apart from jumps. */
 export const skewMsMax = 200;
 
+/** What the wall clocks show when a run begins, apart from their skew. */
+export const wallOriginMs = 1_700_000_000_000;
+
 /** Faults and changes of a cluster, each with its weight. */
 export const clusterFaultKinds = [
   'crash',
@@ -73,6 +76,8 @@ export interface ClusterSettings {
   readonly backupEveryMs: number;
   /** Whether the clients of `../shop` run, too. */
   readonly hasShop: boolean;
+  /** Whether the clients of `../waiting` run instead of all others. Faults and splits then come in storms. */
+  readonly hasWaiters: boolean;
   /** The number of splits and merges after which a run ends, and the average time between two attempts. */
   readonly splitsMax: number;
   readonly splitEveryMs: number;
@@ -94,7 +99,7 @@ export interface ClusterSettings {
  * bank is busy while its partitions lose their leaders. `backups`: one snapshot of the cluster after the
  * other, over slow links. `machines`: as `moves`, with several nodes on a machine. `shop`: hardly any other
  * clients, while leaders fail and replicas move. `splits`: partitions split and merge all the time. `outages`: a very
- * long outage, with more nodes than replicas.
+ * long outage, with more nodes than replicas. `waiting`: jobs and calls compete for scarce things.
  */
 export const clusterProfiles = [
   'moves',
@@ -105,6 +110,7 @@ export const clusterProfiles = [
   'shop',
   'splits',
   'outages',
+  'waiting',
 ] as const;
 /** The name of a profile. */
 export type ClusterProfile = (typeof clusterProfiles)[number];
@@ -115,6 +121,7 @@ function focused(settings: ClusterSettings, profile: ClusterProfile): ClusterSet
   const none = Object.fromEntries(clusterFaultKinds.map((kind) => [kind, 0]));
   const faults = { ...(none as ClusterSettings['faults']), 'crash-leader': 6, 'isolate leader': 4 };
   if (profile === 'splits') return forSplits(settings, faults);
+  if (profile === 'waiting') return forWaiters(settings, faults);
   if (profile === 'machines') return onMachines(focused(settings, 'moves'));
   if (profile === 'moves') {
     // Few crashes, because a removed replica is deleted only after a time without them.
@@ -203,6 +210,23 @@ function forSplits(settings: ClusterSettings, few: ClusterSettings['faults']): C
     base: { ...base, clients: 4, banks: 0, workload: { ...workload, weights, spaceCount: 1 } },
     faultEveryMs: 60,
     faults: { ...few, stall: 100, break: 100, 'kill-gateway': 10, 'pause-client': 20 },
+  };
+}
+
+/** Between the storms, the network is fast, because the order of waiters is judged by their times. */
+function forWaiters(settings: ClusterSettings, few: ClusterSettings['faults']): ClusterSettings {
+  const size = { nodes: 4, initialMembers: 3, replicaCount: 3, partitions: 3 };
+  return {
+    ...settings,
+    ...size,
+    base: { ...settings.base, workMs: 38_000, syncMsMax: 5, wallJumps: false },
+    wires: { ...settings.wires, delayUsMax: 2_000, lateOneIn: 0, lostOneIn: 0 },
+    laneBytesMax: Infinity,
+    backupEveryMs: 0,
+    hasShop: false,
+    hasWaiters: true,
+    faultEveryMs: 1_000,
+    faults: { ...few, transfer: 10, 'break link': 4, 'kill-gateway': 3, 'cut one way': 2 },
   };
 }
 
@@ -306,6 +330,7 @@ function mixedSettingsOf(seed: number): ClusterSettings {
     },
     backupEveryMs: 0,
     hasShop: hasShop(seed),
+    hasWaiters: false,
     ...noSplits,
     faultEveryMs: random.pick([300, 700, 1_500]),
     faults: {
@@ -371,7 +396,7 @@ export function meshSettingsOf(seed: number, profile?: ClusterProfile): ClusterS
     },
   };
   if (profile === 'shop') return onMachines(focused(mixed, profile));
-  if (profile === 'splits') return focused(withSplits(mixed, 20), profile);
+  if (profile === 'splits' || profile === 'waiting') return focused(withSplits(mixed, 20), profile);
   if (profile === 'outages') return forOutages(mixed);
   if (profile !== undefined) return focused(mixed, profile);
   if (seed % 10 === 3) return forOutages(mixed);

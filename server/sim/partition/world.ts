@@ -20,6 +20,7 @@ import { Scheduler } from '../scheduler.ts';
 import { Shop, type ShopPlace } from '../shop/shop.ts';
 import { noSpilling, spillingOf } from '../spilling.ts';
 import { Tap } from '../tap.ts';
+import { Waiting } from '../waiting/waiting.ts';
 import { PathWatch } from '../watch.ts';
 import { allSpaces, spaceSettingsOf } from '../workload.ts';
 import type { Changes } from './changes.ts';
@@ -53,6 +54,9 @@ const callers = 2;
 /** Events between two checks of the invariants of all replicas. */
 const verifyEvery = 50;
 
+/** In runs with waiters, faults and splits only come in the last part of each period, in ms. */
+const storms = { everyMs: 13_000, forMs: 3_000 };
+
 /** A cluster with meshes and placement, and its operators. */
 interface Meshed {
   readonly cluster: MeshCluster;
@@ -82,6 +86,7 @@ export class ClusterWorld {
   readonly #onlookers: Onlookers;
   readonly #shop: Shop;
   readonly #bank: Bank;
+  readonly #waiting: Waiting;
   readonly network: SimNetwork;
   readonly random: Prng;
   readonly #scheduler: Scheduler;
@@ -91,6 +96,8 @@ export class ClusterWorld {
   readonly #taps: ReplicaTaps;
   readonly #servers = new Map<PartitionId, { readonly node: ClusterNode; readonly life: number }>();
   #working = true;
+  /** The number of faults when `#isCalm` was last called. */
+  #knownFaults = 0;
 
   constructor(seed: number, fabric: Fabric, { profile, ...listeners }: ClusterRunOptions = {}) {
     const settings = (fabric === 'mesh' ? meshSettingsOf : clusterSettingsOf)(seed, profile);
@@ -118,14 +125,8 @@ export class ClusterWorld {
     );
     this.#tap = new Tap(this.record.recorder, this.#watch, settings.base.eventBytesMax);
     const { record, wires } = this;
-    const watch = this.#watch;
-    const parts = {
-      scheduler: this.#scheduler,
-      wires,
-      record,
-      watch,
-      random: new Prng(seed, 'picks'),
-    };
+    const [watch, scheduler] = [this.#watch, this.#scheduler];
+    const parts = { scheduler, wires, record, watch, random: new Prng(seed, 'picks') };
     const meshes = fabric === 'mesh' ? new MeshCluster({ ...settings, ...parts }) : undefined;
     this.cluster = meshes ?? new Cluster(parts);
     this.cluster.onEpoch = (partition, epoch) => {
@@ -170,6 +171,7 @@ export class ClusterWorld {
     });
     this.#onlookers = new Onlookers(place);
     this.#shop = new Shop(this.#placeOf(seed));
+    this.#waiting = new Waiting(this.#placeOf(seed), () => this.#isCalm());
   }
 
   /** Runs everything. */
@@ -283,6 +285,26 @@ export class ClusterWorld {
     return this.#working;
   }
 
+  /** Whether faults and splits can begin now. */
+  get isStormy(): boolean {
+    const { everyMs, forMs } = storms;
+    return !this.settings.hasWaiters || this.nowMs % everyMs >= everyMs - forMs;
+  }
+
+  /** Whether no fault has begun since the last call, and none keeps a node from working. */
+  #isCalm(): boolean {
+    const { cluster, record } = this;
+    const isNew = record.faultCount > this.#knownFaults;
+    this.#knownFaults = record.faultCount;
+    const isHindered = (node: ClusterNode): boolean =>
+      node.isPaused ||
+      node.disk.isHung ||
+      Number.isFinite(node.disk.capacityBytes) ||
+      cluster.nodes.some((other) => cluster.isCut(node, other));
+    const map = this.#seen()?.map;
+    return !isNew && map !== undefined && !map.pendingChange && !cluster.nodes.some(isHindered);
+  }
+
   get nowMs(): number {
     return this.#scheduler.nowMs;
   }
@@ -326,15 +348,8 @@ export class ClusterWorld {
       this.record.say('liveness', `no cluster was bootstrapped within ${bootstrapMs} ms`);
       return;
     }
-    for (let each = 0; each < base.clients; each++) this.crowd.addClient();
-    for (let each = 0; each < callers; each++) this.crowd.addCaller();
-    this.crowd.addWorkers(() => this.#gateways.all);
-    if (this.settings.hasShop) this.#shop.open();
-    this.#bank.open();
-    const isStill =
-      this.#isMeshed ||
-      (this.settings.nodes === this.settings.initialMembers && this.settings.faults.change === 0);
-    if (isStill) this.crowd.addFollowers();
+    if (this.settings.hasWaiters) this.#waiting.open();
+    else this.#addClients();
     this.#scheduleFault();
     this.#buryNowAndThen();
     this.#backUpNowAndThen();
@@ -352,6 +367,18 @@ export class ClusterWorld {
     await this.#settle();
     if (!this.record.hasFailed) for (const each of [this.#shop, this.#bank]) each.judge();
     this.record.judge({ seen: this.#seen(), tap: this.#tap, watch: this.#watch });
+  }
+
+  #addClients(): void {
+    for (let each = 0; each < this.settings.base.clients; each++) this.crowd.addClient();
+    for (let each = 0; each < callers; each++) this.crowd.addCaller();
+    this.crowd.addWorkers(() => this.#gateways.all);
+    if (this.settings.hasShop) this.#shop.open();
+    this.#bank.open();
+    const isStill =
+      this.#isMeshed ||
+      (this.settings.nodes === this.settings.initialMembers && this.settings.faults.change === 0);
+    if (isStill) this.crowd.addFollowers();
   }
 
   /** The cluster bootstraps itself and creates its spaces; all nodes learn of them. */
@@ -411,7 +438,7 @@ export class ClusterWorld {
     const { faultEveryMs } = this.settings;
     this.after(this.random.between(1, 2 * faultEveryMs), () => {
       if (!this.#working) return;
-      inflict(this);
+      if (this.isStormy) inflict(this);
       this.#scheduleFault();
     });
   }
@@ -441,6 +468,7 @@ export class ClusterWorld {
     this.crowd.stop();
     this.#shop.close();
     this.#bank.close();
+    this.#waiting.close();
     this.#onlookers.stop();
     this.machines.calm();
     this.wires.calm();
@@ -459,12 +487,14 @@ export class ClusterWorld {
     await this.#scheduler.run(end, () => this.record.hasFailed);
     // The run may have stopped early, when open calls had no time to end.
     if (this.record.hasFailed) return;
+    await this.#waiting.settle();
     await this.#shop.settle();
     // The trials of the bank measure times, and their outcomes would wait behind a backlog.
     await drainOutboxes(this.#scheduler, () => this.#seen());
     await this.#bank.settle();
     // With many partitions, the trial takes longer than the run.
-    if (this.random.chance(1, this.partitions.length > 8 ? 8 : 2)) await this.#tryRoom();
+    const triesRoom = this.random.chance(1, this.partitions.length > 8 ? 8 : 2);
+    if (triesRoom && !this.settings.hasWaiters) await this.#tryRoom();
     await drainOutboxes(this.#scheduler, () => this.#seen());
     await this.#awaitFollowers();
     if (this.record.hasFailed) return;
