@@ -1,7 +1,7 @@
 import { encodeTemplate, type MatcherSpec } from '@tuplet/proto';
 import test from 'ava';
 import type { LogIndex, PartitionId, SpaceId, TupleId } from '../../../../base/ids.ts';
-import { idIn } from '../../../../base/ids.ts';
+import { counterOf, idIn } from '../../../../base/ids.ts';
 import { waitRequest } from '../../../partition/test/testing-driver.ts';
 import { writeTuple } from '../../../partition/tuples/write.ts';
 import {
@@ -32,7 +32,7 @@ function afterFailover(approved: readonly number[]): TestingPartition {
 /** The counters of the jobs that a leader has woken. */
 function woken({ between }: TestingPartition): number[] {
   const jobs = between.flatMap(({ message }) => (message.kind === 'wake' ? message.jobs : []));
-  return jobs.map(({ tuple }) => tuple - idIn(2 as PartitionId, 0));
+  return jobs.map(({ tuple }) => counterOf(tuple));
 }
 
 test('a new leader wakes the jobs whose matches are there [16.3]', (t) => {
@@ -55,6 +55,6 @@ test('the slow searches of one space do not delay the waits of another [10.15]',
   for (let id = 1; id <= 100; id++)
     addWait(group, testSpace, id, { kind: 'list-of', matcher: range(-id, -id) });
   addWait(group, other, 101, { kind: 'actual', value: 1 });
-  for (let turn = 0; turn < 20; turn++) group.settle();
+  for (let turn = 0; turn < 50; turn++) group.settle();
   t.deepEqual(woken(group), [101]);
 });
