@@ -122,12 +122,7 @@ const times: readonly Mutant[] = [
 ];
 
 const definitions: readonly Mutant[] = [
-  one(
-    'the second job of an ordered key runs beside the first',
-    queue,
-    'key.reserved + key.running === 0 && ',
-    '',
-  ),
+  one('the second job of an ordered key runs beside the first', queue, 'begun === 0 && ', ''),
   one(
     'a delayed job loses its turn in an ordered key',
     queuesOfLeader,
@@ -137,8 +132,8 @@ const definitions: readonly Mutant[] = [
   one(
     'running jobs do not count towards the limit of their key',
     queue,
-    'perKey, key.reserved + key.running)',
-    'perKey, key.reserved)',
+    'freeSlots(perKey, begun)',
+    'freeSlots(perKey, key.reserved)',
   ),
   one(
     'only the first tag of a shared definition has its queue',
@@ -155,8 +150,8 @@ const definitions: readonly Mutant[] = [
   one(
     'running jobs do not count towards a total limit',
     queue,
-    'begun = this.reserved.size + this.#running;',
-    'begun = this.reserved.size;',
+    'begun = this.reserved.size + this.#running',
+    'begun = this.reserved.size',
   ),
   one(
     'a new leader forgets the recent takes of a rate',

@@ -96,7 +96,6 @@ export const mergeMutants: readonly Mutant[] = [
       'this.after(rows.id(row) - 1)',
       'this.after(rows.id(row))',
     ),
-    one('M4: the waits for the tuples of a child are lost', merge, 'contents.waits)', '[])'),
     one('M5: a forwarded tuple is written twice', merge, 'number > received &&', ''),
     one('M5: a forwarded tuple is lost', merge, 'number > received &&', 'false &&'),
     one(

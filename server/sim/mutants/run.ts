@@ -19,6 +19,7 @@ import { shopMutants } from './shop-table.ts';
 import { splitMutants } from './split-table.ts';
 import { type Mutant, mutants } from './table.ts';
 import { transactionMutants } from './transaction-table.ts';
+import { waitingMutants } from './waiting-table.ts';
 import { workflowMutants } from './workflow-table.ts';
 
 /** What killed the mutants before. Most seeds still do, which saves the search. */
@@ -325,6 +326,7 @@ async function main(): Promise<number> {
     ...clusterMutants,
     ...splitMutants,
     ...mergeMutants,
+    ...waitingMutants,
   ];
   const waiting = all
     .filter(

@@ -1,5 +1,5 @@
 /** Deliberate bugs in splits, in the order of their rules in the protocol. See table.ts. */
-import { leader, life, partition } from './shop-table.ts';
+import { leader, partition } from './shop-table.ts';
 import { type Mutant, tested } from './table.ts';
 
 const node = 'server/dist/src/node';
@@ -128,20 +128,11 @@ export const splitMutants: readonly Mutant[] = [
   ),
   // Y8
   tested(
-    'server/dist/test/contract/one-meaning.test.js',
-    one(
-      'the end of a wait does not name the child that has claimed its matches',
-      life,
-      'hasTaken: partition === from, takenFrom }',
-      'hasTaken: partition === from }',
-    ),
-  ),
-  tested(
     'server/dist/src/core/partition/splits/test/splits.test.js',
     one(
       'a parent does not forward the events of its own named readers',
       `${partition}/apply.js`,
-      'forward(state, partition, { space, tuples })',
+      'forward(state, { space, tuples })',
       'tuples',
     ),
   ),
@@ -204,12 +195,6 @@ export const splitMutants: readonly Mutant[] = [
       division,
       'child.sessions.know(session, lowWatermark);',
       'child.sessions.know(session);',
-    ),
-    one(
-      'a forwarded request replaces a later wait',
-      `${partition}/jobs/wait-table.js`,
-      'last.job.revision > wait.job.revision',
-      'false',
     ),
     one(
       'a stream skips a split while it needs no events',
@@ -338,18 +323,6 @@ export const splitMutants: readonly Mutant[] = [
       `${procedures}/take-across.js`,
       'chosen.tuples.length >= min',
       'chosen.tuples.length > 0',
-    ),
-    one(
-      'A5: a wait in several partitions leaves its matches',
-      `${procedures}/spread-waits.js`,
-      '[claim, ...takes]',
-      '[claim]',
-    ),
-    one(
-      'A5: a wait in several partitions times out at its first match',
-      life,
-      '!isStored && !isLate',
-      '!isStored && redrivenWait === undefined',
     ),
     one(
       'G4: each partition gets the whole limit',

@@ -10,6 +10,7 @@ import { shopMutants } from './shop-table.ts';
 import { splitMutants } from './split-table.ts';
 import { mutants } from './table.ts';
 import { transactionMutants } from './transaction-table.ts';
+import { waitingMutants } from './waiting-table.ts';
 import { workflowMutants } from './workflow-table.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
@@ -27,6 +28,7 @@ test('the code that each mutant replaces occurs exactly once in the build', (t) 
     ...clusterMutants,
     ...splitMutants,
     ...mergeMutants,
+    ...waitingMutants,
   ]) {
     for (const { file, find } of edits) {
       const count = readFileSync(`${root}${file}`, 'utf8').split(find).length - 1;

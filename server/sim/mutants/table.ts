@@ -111,18 +111,13 @@ const waiting: readonly Mutant[] = [
     ';',
     'contended',
   ),
-  one(
-    'a tuple that becomes ready wakes no take',
-    leader,
-    'this.#context.freed.push(tuples.idOf(row));',
-    ';',
-  ),
+  one('a tuple that becomes ready wakes no take', leader, 'this.#context.freed.push(tuple);', ';'),
   one('a tuple that becomes ready wakes no read', reads, 'waiting.woken = stored;', 'continue;'),
   one(
     'the last waiter is served first',
     'server/dist/src/core/partition-leader/tuples/waiter.js',
-    'this.arrivalMs = Math.floor(context.nowMs - (query.waitedMs ?? 0));',
-    'this.arrivalMs = -context.nowMs;',
+    'context.ports.timestampMs() - Math.floor(query.waitedMs ?? 0)',
+    '-context.nowMs',
     'pinned',
   ),
 ];

@@ -5,7 +5,7 @@ import { type Edit, type Mutant, tested } from './table.ts';
 const commit = `${partition}/transactions/commit.js`;
 const effects = `${partition}/jobs/effects.js`;
 const intents = `${partition}/store/intents.js`;
-const blockedCalls = `${leader}/context/blocked-calls.js`;
+const finder = `${leader}/tuples/finder.js`;
 const coordinator = `${leader}/transactions/coordinator.js`;
 const openReads = `${leader}/context/open-reads.js`;
 const participant = `${leader}/transactions/participant.js`;
@@ -59,10 +59,10 @@ export const transactionMutants: readonly Mutant[] = [
   one(
     'T4: reads ignore intents',
     reads,
-    'blocked.afterIntents(intents, Number.POSITIVE_INFINITY, after(run)',
-    'blocked.afterIntents([], Number.POSITIVE_INFINITY, after(run)',
+    'awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, after(run)',
+    'awaitIntents(this.#context, [], Number.POSITIVE_INFINITY, after(run)',
   ),
-  one('T4: takes ignore intents', blockedCalls, 'state.intents.protectorOf(row) ?? ', '', {
+  one('T4: takes ignore intents', finder, 'state.intents.protectorOf(row) ?? ', '', {
     file: `${partition}/apply.js`,
     find: 'intents.count > 0 ? ids : []',
     replace: '[]',
@@ -123,13 +123,12 @@ export const transactionMutants: readonly Mutant[] = [
     'if (intent)\n                intents.push',
     'if (intent && position === 0)\n                intents.push',
   ),
-  one('T9: a change wakes no transaction', openReads, 'read.onChanged?.();', ''),
-  one('T9: a new tuple wakes no take', openReads, 'this.#waitingTakes.count > 0', 'false'),
+  one('T9: a change wakes no transaction', openReads, 'read.onChanged?.(cause);', ''),
   // On one node, the first transaction reaches all partitions before the second one begins.
   {
     ...one(
       'T10: an older transaction waits for a newer one',
-      blockedCalls,
+      `${leader}/context/awaiting.js`,
       'age < intent.age',
       'false',
     ),
@@ -148,9 +147,9 @@ export const transactionMutants: readonly Mutant[] = [
     'server/dist/src/core/partition-leader/transactions/test/transactions.test.js',
     one(
       'T11: a conflict leads to no hold',
-      `${leader}/context/holds.js`,
-      'isAhead(read) &&',
-      'false &&',
+      `${leader}/wait-queue/reservations.js`,
+      'isAhead(each) && !spares(effect, each)',
+      'false',
     ),
   ),
 ];

@@ -1,42 +1,22 @@
 /** Deliberate bugs in waits, sweeps, deadlines, priorities and batches. See table.ts. */
-import { leader, life, one, partition } from './shop-table.ts';
+import { leader, life, one } from './shop-table.ts';
 import { type Mutant, tested } from './table.ts';
 
-const waits = `${partition}/jobs/waits.js`;
 const sweeps = `${leader}/jobs/sweeps.js`;
 
 export const workflowMutants: readonly Mutant[] = [
   one(
-    'a wait returns the matches that it has taken',
-    waits,
-    'hasTaken || takenFrom === state.partition',
-    'false',
-  ),
-  one(
-    'a wait that has ended removes its matches',
-    waits,
-    'hasTaken || takenFrom === state.partition',
-    'true',
-  ),
-  one(
     'a new wait does not search the tuples',
-    `${leader}/jobs/waiting-jobs.js`,
-    'tuples.observers.add(this);\n            this.#due.add(wait);',
-    'tuples.observers.add(this);',
-  ),
-  one(
-    'a new leader ignores the waits that it inherits',
-    `${leader}/jobs/waiting-jobs.js`,
-    'if (waits.count === 0)',
-    'if (true)',
+    `${leader}/waiters/turns.js`,
+    'lane?.head === waiter)\n',
+    'false)\n',
   ),
   one(
     'a wait that times out stores no step',
     life,
-    'wait !== undefined && (ending?.hasBegun ?? true)',
+    'wait && isWaiting(state, row) && (ending?.hasBegun ?? true)',
     'false',
   ),
-  one('a wait times out without a last search', life, 'undecided.size === 0', 'true'),
   one(
     'a sweep ignores the matches that appear while it lasts',
     sweeps,
