@@ -128,7 +128,13 @@ export async function startHouse(t: ExecutionContext, options?: HouseOptions): P
   const ends: (() => unknown)[] = [];
   t.teardown(async () => {
     for (const end of ends) await end();
-    if (!isShared || idle !== undefined || !t.passed || host.isClosed || changes() > sharedChangesMax)
+    if (
+      !isShared ||
+      idle !== undefined ||
+      !t.passed ||
+      host.isClosed ||
+      changes() > sharedChangesMax
+    )
       return node.close();
     await dropSpaces(host);
     idle = host;

@@ -46,7 +46,11 @@ function untilWaiting(shop: Shop, tag: string, count: number): Promise<void> {
 }
 
 /** Four small trainings run when a large one comes. Then one ends whenever one comes. Returns how many start before it. */
-async function startsBeforeLarge(shop: Shop, resource: Resource, overtake: boolean): Promise<number> {
+async function startsBeforeLarge(
+  shop: Shop,
+  resource: Resource,
+  overtake: boolean,
+): Promise<number> {
   const { space } = shop;
   const [large, smallCount] = [4, 300];
   const started: number[] = [];
@@ -99,34 +103,40 @@ for (const [thing, resource] of Object.entries(resources)) {
 
   for (const partitions of [1, 16])
     test(`${thing}: jobs that ask for two strict things in opposite orders all finish, in ${partitions} partitions [16.4]`, (t) =>
-      Shop.run(t, take, { house: { partitions, needsOneNode: 'a cluster adds nothing' } }, async (shop) => {
-        const { space } = shop;
-        const tags = ['gpu', 'disk'];
-        const done: number[] = [];
-        for (const tag of tags) await shop.finish(resource.create(space, tag, false));
-        space.worker(
-          ['training', m.int],
-          async ([, id], claim) => {
-            const amount = 1 + (id % 3);
-            await claim.transact('borrow', async (tx) => {
-              for (const tag of id % 2 === 0 ? tags : tags.toReversed())
-                await resource.borrow(tx, tag, amount);
-            });
-            await claim.complete((tx) => tags.map((tag) => resource.add(tx, tag, amount)));
-            done.push(id);
-          },
-          { concurrency: 8 },
-        );
-        await shop.finish(space.writeMany(numbers(30).map((id) => ['training', id])));
-        await untilWaiting(shop, 'training', 30);
-        for (const tag of tags) {
-          await shop.finish(space.transact((tx) => resource.add(tx, tag, 3)));
-          await shop.settle();
-        }
-        for (const id of numbers(30)) await shop.until(`${id + 1} are done`, () => done.length > id);
-        t.log(shop.elapsedMs, done.join());
-        t.deepEqual(await Promise.all(tags.map((tag) => resource.free(space, tag))), [3, 3]);
-      }));
+      Shop.run(
+        t,
+        take,
+        { house: { partitions, needsOneNode: 'a cluster adds nothing' } },
+        async (shop) => {
+          const { space } = shop;
+          const tags = ['gpu', 'disk'];
+          const done: number[] = [];
+          for (const tag of tags) await shop.finish(resource.create(space, tag, false));
+          space.worker(
+            ['training', m.int],
+            async ([, id], claim) => {
+              const amount = 1 + (id % 3);
+              await claim.transact('borrow', async (tx) => {
+                for (const tag of id % 2 === 0 ? tags : tags.toReversed())
+                  await resource.borrow(tx, tag, amount);
+              });
+              await claim.complete((tx) => tags.map((tag) => resource.add(tx, tag, amount)));
+              done.push(id);
+            },
+            { concurrency: 8 },
+          );
+          await shop.finish(space.writeMany(numbers(30).map((id) => ['training', id])));
+          await untilWaiting(shop, 'training', 30);
+          for (const tag of tags) {
+            await shop.finish(space.transact((tx) => resource.add(tx, tag, 3)));
+            await shop.settle();
+          }
+          for (const id of numbers(30))
+            await shop.until(`${id + 1} are done`, () => done.length > id);
+          t.log(shop.elapsedMs, done.join());
+          t.deepEqual(await Promise.all(tags.map((tag) => resource.free(space, tag))), [3, 3]);
+        },
+      ));
 }
 
 async function writeCrowd(shop: Shop, tag: string): Promise<void> {
@@ -324,9 +334,15 @@ test('a made-up place is rejected, or at worst delays the waiters of its own spa
     ];
     const places = forgeries.map((each, at) => encodePlace({ ...real, owner: at + 1, ...each }));
     const garbage = Uint8Array.of(255, 1, 2);
-    t.like(await house.bare.failure(methods.commit, { space: jobs, transaction: { id: 1, place: garbage } }), {
-      reason: 'REQUEST_INVALID',
-    });
+    t.like(
+      await house.bare.failure(methods.commit, {
+        space: jobs,
+        transaction: { id: 1, place: garbage },
+      }),
+      {
+        reason: 'REQUEST_INVALID',
+      },
+    );
     for (const place of places.flatMap((each) => each ?? [])) {
       await bareTake(house, jobs, place).catch(() => undefined);
       const commit = { space: jobs, transaction: { id: 1, place } };

@@ -122,8 +122,15 @@ async function costOfDelivery(
   const space = await openShop(house, program, `shop-${count}`);
   const all = numbers(count).map((id) => orderOf(id, count));
   const items = [...new Set(all.map(([item]) => item))];
-  if (program.isCounted) await writeAll(space, items.map((item) => ['stock', item, 0]));
-  await writeAll(space, all.map((order, id) => ['order', id, ...order]));
+  if (program.isCounted)
+    await writeAll(
+      space,
+      items.map((item) => ['stock', item, 0]),
+    );
+  await writeAll(
+    space,
+    all.map((order, id) => ['order', id, ...order]),
+  );
   const sale = new Sale(space, program, 64);
   await space.read(orders, { states: ['waiting'] });
   await until(house, async () => (await space.count(orders, { states: ['waiting'] })) === count);
@@ -167,10 +174,16 @@ for (const program of programs) {
       const restock = async (amount: number): Promise<unknown> =>
         program.isCounted
           ? space.increment(['stock', 0, m.int], 2, amount)
-          : writeAll(space, numbers(amount).map(() => ['stock', 0, 1]));
+          : writeAll(
+              space,
+              numbers(amount).map(() => ['stock', 0, 1]),
+            );
       if (program.isCounted) await space.put(['stock', 0, 0]);
       if (!isSoldOut) await restock(count);
-      await writeAll(space, numbers(count).map((id) => ['order', id, 0, 1]));
+      await writeAll(
+        space,
+        numbers(count).map((id) => ['order', id, 0, 1]),
+      );
       const sale = new Sale(space, program, 16);
       if (isSoldOut) {
         await until(house, () => sale.runs.size === count);

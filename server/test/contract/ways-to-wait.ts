@@ -75,7 +75,12 @@ export const ways: readonly Way[] = [
     thing: 'pool',
     amount: 2,
     obtain: async ({ space, amount, options }) => {
-      const all = await space.takeMany(seats, { ...forever, ...options, min: amount, limit: amount });
+      const all = await space.takeMany(seats, {
+        ...forever,
+        ...options,
+        min: amount,
+        limit: amount,
+      });
       return all.length > 0 ? all : undefined;
     },
   },
@@ -230,7 +235,9 @@ export class Shop {
     const run = async (): Promise<void> => {
       await shop.until('the last change has ended', () => !shop.house.isChanging());
       const isPool = way.thing === 'pool';
-      await shop.finish(space.define(isPool ? 'seat' : 'stock', { key: 1, unique: !isPool, ...options.supply }));
+      await shop.finish(
+        space.define(isPool ? 'seat' : 'stock', { key: 1, unique: !isPool, ...options.supply }),
+      );
       await shop.finish(space.define('order', { key: 2, ...options.jobs }));
       if (!isPool) await shop.finish(space.put(['stock', 'tea', 0]));
       await shop.finish(space.takeIfExists(seats));
@@ -325,9 +332,14 @@ export class Shop {
       this.#worker ??= this.space.worker(
         orders,
         ([, its], claim) => this.#obtain(this.waiter(its), claim),
-        { concurrency: 8, onFailure: (error, { tuple }) => this.#failed(this.waiter(tuple[1]), error) },
+        {
+          concurrency: 8,
+          onFailure: (error, { tuple }) => this.#failed(this.waiter(tuple[1]), error),
+        },
       );
-      await this.finish(this.space.write(['order', name, key, priority], delayMs ? { delayMs } : {}));
+      await this.finish(
+        this.space.write(['order', name, key, priority], delayMs ? { delayMs } : {}),
+      );
     } else this.#obtain(waiter, undefined).catch((error) => this.#failed(waiter, error));
     return waiter;
   }
