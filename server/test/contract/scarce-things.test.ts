@@ -133,7 +133,6 @@ for (const [thing, resource] of Object.entries(resources)) {
           }
           for (const id of numbers(30))
             await shop.until(`${id + 1} are done`, () => done.length > id);
-          t.log(shop.elapsedMs, done.join());
           t.deepEqual(await Promise.all(tags.map((tag) => resource.free(space, tag))), [3, 3]);
         },
       ));
@@ -227,6 +226,7 @@ test('waiting jobs keep their order through a restart, ahead of new calls [16.2]
     await first.space.write(['order', id, priority]);
     await first.space.read(['order', id, priority], { states: ['waiting'] });
   }
+  await first.node.advance(20);
   await worker.close();
   await first.client.close();
   await first.node.close();

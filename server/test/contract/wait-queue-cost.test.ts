@@ -1,5 +1,5 @@
 /** What a delivery costs while many jobs wait (semantics 16.3). These tests count work, and never measure time. */
-import { type Claim, t as m, type Space, type Transaction } from '@tuplet/client';
+import { type Claim, type Definition, t as m, type Space, type Transaction } from '@tuplet/client';
 import { matching } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
 import { type House, startHouse } from './house.ts';
@@ -58,12 +58,28 @@ const programs: readonly Program[] = [
   },
 ];
 
-/** The item and the amount of each order. The deliveries are for the first ones, or for the last. */
-const crowds = {
-  'the same thing': () => [0, 1],
-  'different items': (id) => [id, 1],
-  'different amounts': (id, count) => [0, count - id],
-} satisfies Record<string, (id: number, count: number) => readonly [number, number]>;
+interface Crowd {
+  readonly name: string;
+  /** The item and the amount of an order. The deliveries are for the last ones. Default: one piece of one item. */
+  readonly orderOf?: (id: number, count: number) => readonly [number, number];
+  readonly jobs?: Definition;
+  readonly supply?: Definition;
+}
+
+const fewerEach: Crowd['orderOf'] = (id, count) => [0, count - id];
+const crowds: readonly Crowd[] = [
+  { name: 'for the same thing' },
+  { name: 'for different items', orderOf: (id) => [id, 1] },
+  { name: 'for different amounts', orderOf: fewerEach },
+  { name: 'with different priorities', jobs: { priority: 1 } },
+  { name: 'with different fair keys', jobs: { key: 1, fair: true } },
+  {
+    name: 'for different amounts, without overtaking',
+    orderOf: fewerEach,
+    jobs: { priority: 1 },
+    supply: { overtake: false },
+  },
+];
 
 /** Runs a program, and counts. */
 class Sale {
@@ -98,10 +114,16 @@ async function until({ node }: House, isSo: () => boolean | Promise<boolean>): P
   while (!(await isSo())) await node.advance(0);
 }
 
-async function openShop(house: House, { isCounted }: Program, name: string): Promise<Space> {
+async function openShop(
+  house: House,
+  { isCounted }: Program,
+  name: string,
+  { jobs, supply }: Partial<Crowd> = {},
+): Promise<Space> {
   await house.client.admin.createSpace(name);
   const space = house.client.space(name);
-  if (isCounted) await space.define('stock', { key: 1, unique: true });
+  if (isCounted || supply) await space.define('stock', { key: 1, unique: isCounted, ...supply });
+  if (jobs) await space.define('order', jobs);
   return space;
 }
 
@@ -116,10 +138,10 @@ async function costOfDelivery(
   t: ExecutionContext,
   house: House,
   program: Program,
-  orderOf: (id: number, count: number) => readonly [number, number],
+  { orderOf = () => [0, 1], ...definitions }: Crowd,
   count: number,
 ): Promise<{ runs: number; entries: number; comparedBytes: number }> {
-  const space = await openShop(house, program, `shop-${count}`);
+  const space = await openShop(house, program, `shop-${count}`, definitions);
   const all = numbers(count).map((id) => orderOf(id, count));
   const items = [...new Set(all.map(([item]) => item))];
   if (program.isCounted)
@@ -157,11 +179,11 @@ async function costOfDelivery(
 }
 
 for (const program of programs) {
-  for (const [wanted, orderOf] of Object.entries(crowds))
-    test(`${program.name}: a delivery costs no more if ${crowd} jobs wait for ${wanted} than if 100 do [16.3]`, async (t) => {
+  for (const each of crowds)
+    test(`${program.name}: a delivery costs no more if ${crowd} jobs wait ${each.name} than if 100 do [16.3]`, async (t) => {
       const house = await startHouse(t, ownNode);
-      const few = await costOfDelivery(t, house, program, orderOf, 100);
-      const many = await costOfDelivery(t, house, program, orderOf, crowd);
+      const few = await costOfDelivery(t, house, program, each, 100);
+      const many = await costOfDelivery(t, house, program, each, crowd);
       t.true(many.entries <= 1.2 * few.entries, 'log entries have grown');
       t.true(many.comparedBytes <= 1.2 * few.comparedBytes, 'comparisons have grown');
     });

@@ -317,7 +317,7 @@ export class Leader implements RowObserver {
     if (settle !== undefined) this.#context.applied(settle);
     // Waiters come before the calls that this entry lets continue. But a commit must first end its reservation, and its
     // increments must not count as pending when they are stored.
-    const isPending = this.#context.reservations.hasScopes || this.#waiters.amounts.size > 0;
+    const isPending = this.#context.reservations.hasScopes || this.#context.amounts.size > 0;
     if (command.kind !== 'commit' || !isPending) this.#settle();
     settle?.(outcome, index);
     this.#claims.applied(command, outcome);

@@ -13,6 +13,7 @@ import { Searches } from '../search/searches.ts';
 import { TupleMatcher } from '../search/tuple-matcher.ts';
 import { Locks } from '../wait-queue/locks.ts';
 import { ParkedCalls } from '../wait-queue/parked-calls.ts';
+import { PendingAmounts } from '../wait-queue/pending-amounts.ts';
 import { Reservations } from '../wait-queue/reservations.ts';
 import { WaitQueue } from '../wait-queue/wait-queue.ts';
 import { Conflicts } from './conflicts.ts';
@@ -43,6 +44,7 @@ export class LeaderContext {
   readonly limits: StateLimits;
   readonly locks: Locks;
   readonly parked: ParkedCalls = new ParkedCalls();
+  readonly amounts: PendingAmounts = new PendingAmounts();
   readonly waitQueue: WaitQueue = new WaitQueue(this);
   readonly reservations: Reservations = new Reservations(this);
   readonly openReads: OpenReads = new OpenReads(this);

@@ -15,6 +15,18 @@ export function isBefore(one: Ranked, other: Ranked): boolean {
   return one.sinceMs === other.sinceMs ? one.serial < other.serial : one.sinceMs < other.sinceMs;
 }
 
+export interface InTurn extends Ranked {
+  /** Its virtual time, if its definition is fair. Only the turns of rivals can be compared. */
+  readonly turn?: number | undefined;
+}
+
+/** Like `isBefore`, for rivals. */
+export function isEarlier(one: InTurn, other: InTurn): boolean {
+  const lead = one.priority === other.priority ? (other.turn ?? 0) - (one.turn ?? 0) : 0;
+  // Sums of 1 / weight are not exact.
+  return Math.abs(lead) > 1e-9 ? lead > 0 : isBefore(one, other);
+}
+
 /** For `sort`. */
 export function compareRanked(one: Ranked, other: Ranked): number {
   return isBefore(one, other) ? -1 : Number(isBefore(other, one));

@@ -15,7 +15,8 @@ import {
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { rowBytes, work } from './comparison-budget.ts';
-import { isBefore, type Link, type Ranked, RankedList } from './ranked-list.ts';
+import { compareRanked, isEarlier } from './ranked-list.ts';
+import { RankedTree, type TreeItem, TreeNode } from './ranked-tree.ts';
 
 /**
  * How many different combinations of fixed fields in a space have their own buckets of waiting calls. All
@@ -34,43 +35,60 @@ const placeBytes = rowBytes / 8;
 const bucketBytes = 256;
 
 /** A waiting call, or a lane of them. */
-export interface Waiting extends Ranked {
+export interface Waiting extends TreeItem {
   readonly query: Query;
+  /** Those with the same one take turns. */
+  readonly rivals?: object | undefined;
+  /** Those of one kind have the same rivals, and their `least` means the same. */
+  readonly kind?: string | undefined;
   /** Its entries in buckets, linked by `other`. Undefined if there are none. */
   entry: IndexEntry | undefined;
 }
 
 /** The place of a waiting call in a bucket. */
-export class IndexEntry implements Link<Waiting> {
-  readonly item: Waiting;
+export class IndexEntry extends TreeNode<Waiting> {
   readonly bucket: Bucket;
   /** Another entry of the same call. */
   readonly other: IndexEntry | undefined;
-  previous: Link<Waiting> | undefined = undefined;
-  next: Link<Waiting> | undefined = undefined;
 
   constructor(waiting: Waiting, bucket: Bucket) {
-    this.item = waiting;
+    super(waiting);
     this.bucket = bucket;
     this.other = waiting.entry;
   }
 }
 
-/** The waiting calls whose templates fix the same values. */
-class Bucket extends RankedList<Waiting> {
+/** The waiting calls of one kind whose templates fix the same values. */
+class Bucket extends RankedTree<Waiting> {
+  readonly kind: string | undefined;
   readonly space: SpaceId;
-  /** The map that contains this bucket, and its key there. */
+  /** The map that leads to this bucket, and its key there. */
   readonly buckets: NumberMap<Bucket>;
   readonly hash: number;
+  /** The bucket of another kind with the same hash. */
+  sibling: Bucket | undefined;
   /** The `work.comparedEnd` at which its calls were skipped last. */
   skippedEnd = 0;
 
-  constructor(space: SpaceId, buckets: NumberMap<Bucket>, hash: number) {
+  constructor({ kind, query }: Waiting, buckets: NumberMap<Bucket>, hash: number) {
     super();
-    this.space = space;
+    this.kind = kind;
+    this.space = query.space;
     this.buckets = buckets;
     this.hash = hash;
+    this.sibling = buckets.get(hash);
     buckets.set(hash, this);
+  }
+
+  /** Call it when it is empty. */
+  unlink(): void {
+    const { buckets, hash, sibling } = this;
+    let before = buckets.get(hash);
+    if (before !== this) {
+      while (before !== undefined && before.sibling !== this) before = before.sibling;
+      if (before !== undefined) before.sibling = sibling;
+    } else if (sibling === undefined) buckets.delete(hash);
+    else buckets.set(hash, sibling);
   }
 }
 
@@ -149,7 +167,9 @@ export class WaitingIndex<W extends Waiting> {
       const shape = shapes.get(fields.join()) ?? { fields, buckets: new NumberMap() };
       shapes.set(fields.join(), shape);
       for (const hash of hashes) {
-        const bucket = shape.buckets.get(hash) ?? new Bucket(space, shape.buckets, hash);
+        let bucket = shape.buckets.get(hash);
+        while (bucket !== undefined && bucket.kind !== waiting.kind) bucket = bucket.sibling;
+        bucket ??= new Bucket(waiting, shape.buckets, hash);
         waiting.entry = new IndexEntry(waiting, bucket);
         bucket.insert(waiting.entry);
       }
@@ -177,7 +197,7 @@ export class WaitingIndex<W extends Waiting> {
     ) {
       const { bucket } = entry;
       bucket.remove(entry);
-      if (bucket.first === undefined) bucket.buckets.delete(bucket.hash);
+      if (bucket.isEmpty) bucket.unlink();
       if (bucket.buckets.size > 0) continue;
       for (const [name, { buckets }] of shapes ?? []) if (buckets.size === 0) shapes?.delete(name);
     }
@@ -187,27 +207,31 @@ export class WaitingIndex<W extends Waiting> {
   }
 
   /**
-   * Returns the first call that matches the tuple and that `accepts`, if given, does not reject.
-   * Undefined if there is none. `accepts` can also be called for later calls.
+   * Returns the first call that matches the tuple and that `accepts`. That can also be called for later calls. If
+   * `lacks` is true of a call, those of its kind that are no more modest are passed over without a comparison.
+   *
+   * Semantics 16.2: of the calls with the highest priority, each set of rivals chooses one, and the oldest wins.
    */
   first(
     space: SpaceId,
     tuple: Uint8Array,
     offsets: FieldOffsets,
     accepts?: (waiting: W) => boolean,
+    lacks?: (waiting: W) => boolean,
   ): W | undefined {
-    let best: W | undefined;
+    const fits = (waiting: W): boolean =>
+      this.#matches(waiting, tuple, offsets) && accepts?.(waiting) !== false;
+    const chosen: W[] = [];
     looks += 1;
     for (const bucket of this.#bucketsFor(space, tuple, offsets)) {
-      for (let entry = bucket.first; entry !== undefined; entry = entry.next) {
-        const waiting = entry.item as W;
-        if (best !== undefined && !isBefore(waiting, best)) break;
-        if (!this.#matches(waiting, tuple, offsets) || accepts?.(waiting) === false) continue;
-        best = waiting;
-        break;
-      }
+      const first = bucket.first(fits, lacks);
+      if (first === undefined) continue;
+      const at = chosen.findIndex(({ rivals }) => rivals === first.rivals);
+      const rival = chosen[at];
+      if (rival === undefined) chosen.push(first);
+      else if (isEarlier(first, rival)) chosen[at] = first;
     }
-    return best;
+    return chosen.length > 1 ? chosen.sort(compareRanked)[0] : chosen[0];
   }
 
   /** All calls that match the tuple, each once, in no particular order. */
@@ -215,8 +239,8 @@ export class WaitingIndex<W extends Waiting> {
     const found = new Set<W>();
     looks += 1;
     for (const bucket of this.#bucketsFor(space, tuple, offsets))
-      for (let entry = bucket.first; entry !== undefined; entry = entry.next)
-        if (this.#matches(entry.item as W, tuple, offsets)) found.add(entry.item as W);
+      for (const waiting of bucket.filter((each) => this.#matches(each, tuple, offsets)))
+        found.add(waiting);
     return [...found];
   }
 
@@ -231,24 +255,27 @@ export class WaitingIndex<W extends Waiting> {
     if (this.#skippedEnds.get(shapes) === work.comparedEnd) return false;
     this.#skippedEnds.set(shapes, work.comparedEnd);
     for (const { buckets } of shapes.values())
-      for (const bucket of buckets.values()) this.#skip(bucket);
+      for (const first of buckets.values())
+        for (let bucket: Bucket | undefined = first; bucket; bucket = bucket.sibling)
+          this.#skip(bucket);
     return false;
   }
 
   /** The buckets of all calls that may match. */
-  #bucketsFor(space: SpaceId, tuple: Uint8Array, offsets: FieldOffsets): readonly Bucket[] {
+  #bucketsFor(space: SpaceId, tuple: Uint8Array, offsets: FieldOffsets): readonly RankedTree<W>[] {
     const shapes = this.#spaces.get(space);
     if (shapes === undefined) return [];
     const hashes = new FieldHashes(tuple, offsets);
     const found: Bucket[] = [];
     for (const { fields, buckets } of shapes.values()) {
       if ((fields.at(-1) ?? -1) >= offsets.arity) continue;
-      const bucket = buckets.get(hashes.of(fields) >>> 1);
-      if (bucket === undefined) continue;
-      if (matching.bytes < work.comparedEnd) found.push(bucket);
-      else this.#skip(bucket);
+      for (let bucket = buckets.get(hashes.of(fields) >>> 1); bucket; bucket = bucket.sibling) {
+        matching.bytes += placeBytes;
+        if (matching.bytes < work.comparedEnd) found.push(bucket);
+        else this.#skip(bucket);
+      }
     }
-    return found;
+    return found as RankedTree<Waiting>[] as RankedTree<W>[];
   }
 
   /**
@@ -258,8 +285,7 @@ export class WaitingIndex<W extends Waiting> {
   #skip(bucket: Bucket): void {
     if (bucket.skippedEnd === work.comparedEnd) return;
     bucket.skippedEnd = work.comparedEnd;
-    for (let entry = bucket.first; entry !== undefined; entry = entry.next)
-      this.#skipped(entry.item as W);
+    for (const waiting of bucket.filter(() => true)) this.#skipped(waiting as W);
   }
 
   /**

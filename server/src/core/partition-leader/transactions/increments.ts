@@ -6,9 +6,9 @@ import { rejected } from '../../../schema/rejections.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { demandOf } from '../wait-queue/lane.ts';
+import { type Amount, plus } from '../wait-queue/pending-amounts.ts';
 import { aheadOf, type Reservation } from '../wait-queue/reservations.ts';
-import { amountOf, matches, namesStrictTag, plus, withoutBounds } from '../waiters/needs.ts';
-import type { Amount } from '../waiters/pending-amounts.ts';
+import { amountOf, matches, namesStrictTag, withoutBounds } from '../waiters/needs.ts';
 import type { Visitor, WaitingTransactions } from '../waiters/waiting-transactions.ts';
 
 export class Increments {

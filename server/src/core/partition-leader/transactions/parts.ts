@@ -153,7 +153,7 @@ export class Parts {
     done: (outcome: Outcome) => void,
   ): void {
     const { locks, parked, openReads, state } = this.#context;
-    const { amounts } = this.#waiters;
+    const { amounts } = this.#context;
     const slots = footprint.effects.flatMap(({ contents }) => contents?.slot ?? []);
     const prepared = command.kind === 'prepare' ? part.locked : [];
     const inFlight = amountsOf(part.changes, reserved);

@@ -1,3 +1,4 @@
+/** The takes and reads that wait at a leader. */
 import { NumberMap } from '@tuplet/proto';
 import type { Charge } from '../../../base/call-memory.ts';
 import type { CallId, RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
@@ -9,6 +10,7 @@ import type { SlicedSearch } from '../search/searches.ts';
 import { type IndexEntry, placesBytes, type Waiting } from '../search/waiting-index.ts';
 import { type Lane, type Service, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
 import type { Reservation } from '../wait-queue/reservations.ts';
+import { type Threshold, thresholdOf } from '../wait-queue/thresholds.ts';
 
 /**
  * `waiting`: in the wait queue. `paused`: gets no tuples until it registers again, its search ends, or it can try
@@ -114,6 +116,10 @@ export class WaitingTake extends WaitingCall implements Waiter {
 
   get space(): SpaceId {
     return this.query.space;
+  }
+
+  get threshold(): Threshold | undefined {
+    return thresholdOf(this.query.template);
   }
 
   constructor(from: RouterId, take: Take, context: LeaderContext, service: Service) {

@@ -7,6 +7,7 @@ interface Rivals {
   readonly shares: Map<number, FairShare>;
   /** The turn of the last waiter that was served. */
   virtualTime: number;
+  readonly onTurn: (share: FairShare) => void;
 }
 
 /** The waiters of one key. */
@@ -29,21 +30,34 @@ export class FairShare {
   charge(): void {
     this.rivals.virtualTime = Math.max(this.rivals.virtualTime, this.turn);
     this.turn = this.rivals.virtualTime + this.#step;
+    this.rivals.onTurn(this);
   }
 
   /** Call it if that waiter could not use its turn. */
   refund(): void {
     this.turn -= this.#step;
+    this.rivals.onTurn(this);
   }
 }
 
 export class FairShares {
   readonly #rivals = new Map<string, Rivals>();
+  readonly #onTurn: Rivals['onTurn'];
+
+  /** `onTurn` is called when the turn of a share has changed. */
+  constructor(onTurn: Rivals['onTurn']) {
+    this.#onTurn = onTurn;
+  }
 
   /** `thing` names what the waiter needs. With one clock for all things, a key that gets one would starve at another. */
   join(thing: string, key: FairKey): FairShare {
     const name = `${key.definition} ${thing}`;
-    const rivals = this.#rivals.get(name) ?? { name, shares: new Map(), virtualTime: 0 };
+    const rivals = this.#rivals.get(name) ?? {
+      name,
+      shares: new Map(),
+      virtualTime: 0,
+      onTurn: this.#onTurn,
+    };
     const share = rivals.shares.get(key.key) ?? new FairShare(rivals, key);
     this.#rivals.set(name, rivals);
     rivals.shares.set(key.key, share);

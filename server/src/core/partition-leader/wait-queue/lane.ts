@@ -1,5 +1,5 @@
 /** What the wait queue knows of its waiters. */
-import type { CompiledMatcher, Template } from '@tuplet/proto';
+import type { Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
@@ -8,6 +8,7 @@ import type { Queue } from '../search/queues/queue.ts';
 import { type Link, type Ranked, RankedList } from '../search/ranked-list.ts';
 import type { IndexEntry, Waiting } from '../search/waiting-index.ts';
 import type { FairShare } from './fair-shares.ts';
+import { boundedSide, type Threshold } from './thresholds.ts';
 
 /**
  * What a tuple means to a waiter that it matches. `fits`: it can be served. `busy`: it will be, when the tuple is
@@ -42,19 +43,12 @@ export function demandOf({ alternatives }: Template): Demand {
   return demand;
 }
 
-/** Undefined unless a matcher is a range of numbers with exactly one bound. */
-export function boundedSide(matcher: CompiledMatcher): 'lower' | 'upper' | undefined {
-  if (matcher.kind !== 'number-range') return undefined;
-  const [hasLower, hasUpper] = [matcher.lower > -Infinity, matcher.upper < Infinity];
-  if (hasLower === hasUpper) return undefined;
-  return hasLower ? 'lower' : 'upper';
-}
-
 export interface Waiter extends Ranked {
   readonly space: SpaceId;
   /** It is asked about the tuples that match this template. It needs `min` of them at once. */
   readonly query: Query;
   readonly demand: Demand;
+  readonly threshold: Threshold | undefined;
   /** Undefined unless its definition is fair. */
   readonly share: FairShare | undefined;
   readonly service: Service;
@@ -69,6 +63,12 @@ export class Lane extends RankedList<Waiter> implements Waiting {
   readonly key: string | undefined;
   readonly space: SpaceId;
   readonly needsSeveral: boolean;
+  readonly demand: Demand;
+  readonly threshold: Threshold | undefined;
+  readonly share: FairShare | undefined;
+  readonly kind: string;
+  /** The turn of its share when the index has last placed it. */
+  turn: number | undefined;
   entry: IndexEntry | undefined = undefined;
   /** How many more matches must arrive before another search can succeed. */
   lacking = 0;
@@ -78,11 +78,24 @@ export class Lane extends RankedList<Waiter> implements Waiting {
   blocked: Set<TupleId> | undefined = undefined;
   blocksSinceMs: number | undefined = undefined;
 
-  constructor(key: string | undefined, { space, query }: Waiter) {
+  constructor(key: string | undefined, { space, query, demand, threshold, share }: Waiter) {
     super();
     this.key = key;
     this.space = space;
     this.needsSeveral = query.min > 1;
+    this.demand = demand;
+    this.threshold = threshold;
+    this.share = share;
+    this.kind = `${demand} ${threshold?.kind} ${share?.rivals.name}`;
+    this.turn = share?.turn;
+  }
+
+  get least(): number | bigint | undefined {
+    return this.threshold?.least;
+  }
+
+  get rivals(): object | undefined {
+    return this.share?.rivals;
   }
 
   get head(): Waiter {

@@ -4,7 +4,6 @@
  * new waiter only with the tuples.
  */
 import { FieldOffsets, matching } from '@tuplet/proto';
-import { present } from '../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
@@ -12,10 +11,13 @@ import { noRow, type Row } from '../../partition/store/rows.ts';
 import { rowBytes, work } from '../search/comparison-budget.ts';
 import type { Queue } from '../search/queues/queue.ts';
 import type { Queues } from '../search/queues/queues.ts';
-import { compareRanked, isBefore, type Ranked } from '../search/ranked-list.ts';
+import { compareRanked } from '../search/ranked-list.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
+import type { FairShare } from './fair-shares.ts';
 import { type Demand, Lane, type Waiter, wholeTuples } from './lane.ts';
 import type { Locks } from './locks.ts';
+import type { PendingAmounts } from './pending-amounts.ts';
+import { meets } from './thresholds.ts';
 
 /** Finding the waiter for one job costs about as much as the searches of this many lanes. */
 const lanesPerHead = 4;
@@ -27,6 +29,7 @@ interface QueueContext {
   readonly state: PartitionState;
   readonly queues: Queues;
   readonly locks: Locks;
+  readonly amounts: PendingAmounts;
   /** Tuples that are new, changed or released. */
   readonly freed: TupleId[];
   readonly nowMs: number;
@@ -39,7 +42,10 @@ export interface Asker {
   isBehind(waiter: Waiter): boolean;
 }
 
+const everything: Demand = -1n;
+
 const offsets = new FieldOffsets();
+const laterOffsets = new FieldOffsets();
 
 export class WaitQueue {
   readonly #context: QueueContext;
@@ -48,6 +54,7 @@ export class WaitQueue {
   /** The lanes that must search, because they may have missed a match. */
   readonly #due = new SetMap<SpaceId, Lane>();
   readonly #byQueue = new SetMap<Queue, Lane>();
+  readonly #byShare = new SetMap<FairShare, Lane>();
   readonly #blocking = new Set<Lane>();
   readonly #needingSeveral = new Set<Lane>();
   #count = 0;
@@ -84,6 +91,7 @@ export class WaitQueue {
     if (known === undefined) {
       if (key !== undefined) this.#lanes.set(key, lane);
       if (lane.needsSeveral) this.#needingSeveral.add(lane);
+      if (lane.share !== undefined) this.#byShare.add(lane.share, lane);
       this.#index.add(lane);
       this.followQueues(lane);
     } else if (lane.head === waiter) this.#index.move(lane);
@@ -101,6 +109,14 @@ export class WaitQueue {
     if (wasHead) this.#unblock(lane);
     if (lane.first === undefined) this.#drop(lane);
     else if (wasHead) this.#index.move(lane);
+  }
+
+  /** Call it when the turn of a share has changed. */
+  reorder(share: FairShare): void {
+    for (const lane of this.#byShare.get(share)) {
+      lane.turn = share.turn;
+      this.#index.move(lane);
+    }
   }
 
   /** Lets the first waiter of a lane search soon. */
@@ -139,13 +155,12 @@ export class WaitQueue {
     let passed: Set<Lane> | undefined;
     let blocked: Demand = 0n;
     const isNext = (lane: Lane): boolean => {
-      if (passed?.has(lane) || (blocked !== 0n && (blocked & lane.head.demand) !== 0n))
-        return false;
+      if (passed?.has(lane)) return false;
       const verdict = lane.head.service.judge(lane.head, row);
       return verdict !== 'none' && (isStrict || verdict !== 'lacks');
     };
     while (this.#count > 0 && !locks.isTaken(tuple)) {
-      const lane = this.#first(row, bytes, isNext);
+      const lane = this.#first(row, bytes, isNext, isStrict ? everything : 0n, blocked);
       if (lane === undefined) return;
       const { head } = lane;
       const verdict = head.service.judge(head, row);
@@ -179,7 +194,9 @@ export class WaitQueue {
 
   /** The first waiter that matches a tuple which is about to be written, unless it must search. */
   firstFor(space: SpaceId, bytes: Uint8Array): Waiter | undefined {
-    const lane = this.#index.first(space, bytes, offsets.scan(bytes));
+    const lacks = ({ demand, threshold }: Lane): boolean =>
+      demand === wholeTuples && threshold !== undefined && !meets(threshold, bytes, offsets);
+    const lane = this.#index.first(space, bytes, offsets.scan(bytes), undefined, lacks);
     return lane === undefined || this.#due.get(space).has(lane) ? undefined : lane.head;
   }
 
@@ -193,12 +210,12 @@ export class WaitQueue {
   keepsFrom(row: Row, asker: Asker): boolean {
     const bytes = this.#bytesOf(row);
     if (bytes === undefined) return false;
-    const isStrict = this.isStrict(row);
-    const lane = this.#first(row, bytes, (each) => {
-      const { head } = each;
-      if (!isStrict || (head.demand & asker.demand) === 0n) return canBeServed(each, row);
-      return head.service.judge(head, row) !== 'none';
-    });
+    const strict = this.isStrict(row) ? asker.demand : 0n;
+    const keeps = (each: Lane): boolean =>
+      (each.demand & strict) === 0n
+        ? canBeServed(each, row)
+        : each.head.service.judge(each.head, row) !== 'none';
+    const lane = this.#first(row, bytes, keeps, strict);
     if (lane === undefined || !asker.isBehind(lane.head)) return false;
     this.#block(lane, this.#context.state.tuples.idOf(row));
     return true;
@@ -268,20 +285,30 @@ export class WaitQueue {
       }
   }
 
-  /** Semantics 16.2: of the lanes with the highest priority, each fair definition chooses one, and the oldest wins. */
-  #first(row: Row, bytes: Uint8Array, accepts: (lane: Lane) => boolean): Lane | undefined {
-    const space = this.#context.state.tuples.rows.space(row);
-    const oldest = this.#index.first(space, bytes, offsets.scan(bytes), accepts);
-    if (oldest?.head.share === undefined) return oldest;
-    const chosen = new Map<object | undefined, Lane>([[oldest.head.share.rivals, oldest]]);
-    for (const lane of this.#index.all(space, bytes, offsets.scan(bytes))) {
-      if (lane.priority !== oldest.priority) continue;
-      const rivals = lane.head.share?.rivals;
-      const best = chosen.get(rivals);
-      if ((best === undefined || hasEarlierTurn(lane.head, best.head)) && accepts(lane))
-        chosen.set(rivals, lane);
-    }
-    return present([...chosen.values()].sort(compareRanked)[0], 'a lane must be chosen');
+  /**
+   * The first lane for a tuple that `accepts`. It asks no lane with a `blocked` demand, and those that need more than
+   * the tuple has only if their demand is `strict`.
+   */
+  #first(
+    row: Row,
+    bytes: Uint8Array,
+    accepts: (lane: Lane) => boolean,
+    strict: Demand = 0n,
+    blocked: Demand = 0n,
+  ): Lane | undefined {
+    const { state, amounts } = this.#context;
+    const later = amounts.after(state.tuples.idOf(row), bytes);
+    const lacks = ({ demand, threshold }: Lane): boolean => {
+      if (blocked !== 0n && (demand & blocked) !== 0n) return true;
+      if (threshold === undefined) return false;
+      if (demand === wholeTuples) return !meets(threshold, bytes, offsets);
+      if ((demand & strict) !== 0n) return false;
+      return (
+        !meets(threshold, bytes, offsets) || !meets(threshold, later, laterOffsets.scan(later))
+      );
+    };
+    const space = state.tuples.rows.space(row);
+    return this.#index.first(space, bytes, offsets.scan(bytes), accepts, lacks);
   }
 
   /** Undefined if no waiter can want the tuple. */
@@ -317,6 +344,7 @@ export class WaitQueue {
     this.#index.remove(lane);
     this.#due.delete(lane.space, lane);
     this.#needingSeveral.delete(lane);
+    if (lane.share !== undefined) this.#byShare.delete(lane.share, lane);
     this.#leaveQueues(lane);
   }
 
@@ -333,11 +361,4 @@ export class WaitQueue {
 function canBeServed({ head }: Lane, row: Row): boolean {
   const verdict = head.service.judge(head, row);
   return verdict === 'fits' || verdict === 'busy';
-}
-
-/** Whether a waiter comes before a rival. */
-export function hasEarlierTurn(one: Pick<Waiter, 'share'> & Ranked, other: typeof one): boolean {
-  const lead = (other.share?.turn ?? 0) - (one.share?.turn ?? 0);
-  // Sums of 1 / weight are not exact.
-  return Math.abs(lead) > 1e-9 ? lead > 0 : isBefore(one, other);
 }

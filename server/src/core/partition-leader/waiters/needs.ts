@@ -1,7 +1,6 @@
 /** What a need means for the templates and the records of a partition. */
 import {
   type CompiledPattern,
-  encodeValue,
   FieldOffsets,
   matching,
   matchTuple,
@@ -10,11 +9,10 @@ import {
   type Value,
 } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
-import { incremented } from '../../partition/grid/increment.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
 import { tagKeys } from '../search/conditions.ts';
-import { boundedSide } from '../wait-queue/lane.ts';
+import { boundedSide } from '../wait-queue/thresholds.ts';
 
 const offsets = new FieldOffsets();
 
@@ -51,12 +49,4 @@ export function matches(template: Template, bytes: Uint8Array): boolean {
 /** An int or a float, as a double. That is exact enough to choose whom to wake. */
 export function amountOf(value: Value | undefined): number {
   return Number(numberOf(value ?? 0) ?? 0);
-}
-
-/** A record after an increment. Unchanged if that would fail. */
-export function plus(bytes: Uint8Array, field: number, delta: number): Uint8Array {
-  if (delta === 0) return bytes;
-  matching.bytes += bytes.length;
-  const sum = incremented(bytes, field, encodeValue(delta));
-  return 'bytes' in sum ? sum.bytes : bytes;
 }

@@ -1,8 +1,7 @@
 /** Wakes the waiting transactions whose reads have changed (protocol Q8). They get no reservation. */
 import { Fifo } from '@tuplet/proto';
 import type { TupleId } from '../../../base/ids.ts';
-import { compareRanked } from '../search/ranked-list.ts';
-import { hasEarlierTurn } from '../wait-queue/wait-queue.ts';
+import { compareRanked, isEarlier } from '../search/ranked-list.ts';
 import type { TransactionWaiter } from './transaction-waiter.ts';
 
 /** The first of those that retry has this much time to commit before the others are woken, in ms. */
@@ -56,10 +55,9 @@ export class Reruns {
     if (this.#retrying.length === 0) return;
     const all = this.#retrying.sort(compareRanked);
     this.#retrying = [];
-    const first = all.reduce((best, each) => {
-      const isRival = each.priority === best.priority && each.share?.rivals === best.share?.rivals;
-      return isRival && hasEarlierTurn(each, best) ? each : best;
-    });
+    const first = all.reduce((best, each) =>
+      each.share?.rivals === best.share?.rivals && isEarlier(each, best) ? each : best,
+    );
     first.share?.charge();
     const batch: Batch = { waiters: new Fifo(), first: undefined, dueMs: 0 };
     batch.waiters.push(first);

@@ -24,8 +24,10 @@ import {
   type Waiter,
   wholeTuples,
 } from '../wait-queue/lane.ts';
+import { plus } from '../wait-queue/pending-amounts.ts';
 import type { Reservation, WokenWaiter } from '../wait-queue/reservations.ts';
-import { amountOf, matches, plus, withoutBounds } from './needs.ts';
+import { type Threshold, thresholdOf } from '../wait-queue/thresholds.ts';
+import { amountOf, matches, withoutBounds } from './needs.ts';
 
 /** Compiling a template costs as much as comparing this many bytes, and its own size. */
 const compileBytes = 16 * rowBytes;
@@ -124,6 +126,10 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
     this.enteredMs = Math.floor(nowMs);
   }
 
+  get turn(): number | undefined {
+    return this.share?.turn;
+  }
+
   get takes(): boolean {
     return this.need?.takes === true;
   }
@@ -143,6 +149,11 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
 
   get demand(): Demand {
     return this.takes ? wholeTuples : this.#compile().demand;
+  }
+
+  /** Undefined if earlier increments of its transaction change what it needs. */
+  get threshold(): Threshold | undefined {
+    return amountOf(this.need?.amount?.earlier) === 0 ? thresholdOf(this.template) : undefined;
   }
 
   accepts(bytes: Uint8Array): boolean {

@@ -8,9 +8,9 @@ import { lookupBytes } from '../search/comparison-budget.ts';
 import { compareRanked } from '../search/ranked-list.ts';
 import { judgeForTake } from '../tuples/finder.ts';
 import type { Service, Verdict } from '../wait-queue/lane.ts';
+import type { Amount } from '../wait-queue/pending-amounts.ts';
 import { noScope, type Reservation } from '../wait-queue/reservations.ts';
 import { amountOf } from './needs.ts';
-import { type Amount, PendingAmounts } from './pending-amounts.ts';
 import { ReaderWindows } from './reader-windows.ts';
 import { TransactionWaiter } from './transaction-waiter.ts';
 import { WaiterSearches } from './waiter-searches.ts';
@@ -22,7 +22,6 @@ const groupsPerStall = 4;
 const sharedTemplateBytesMax = 4_096;
 
 export class Turns implements Service<TransactionWaiter> {
-  readonly amounts: PendingAmounts = new PendingAmounts();
   readonly windows: ReaderWindows = new ReaderWindows();
   readonly #context: LeaderContext;
   readonly #groups: WorkerGroups;
@@ -100,7 +99,7 @@ export class Turns implements Service<TransactionWaiter> {
     const tuple = state.tuples.idOf(row);
     const bytes = state.tuples.bytesOf(row);
     if (!waiter.accepts(bytes)) return 'lacks';
-    const later = this.amounts.after(tuple, bytes);
+    const later = this.#context.amounts.after(tuple, bytes);
     if (later !== bytes && !waiter.accepts(later)) return 'lacks';
     const intent = state.intents.changerOf(row);
     if (intent !== undefined) locks.releaseAfter(intent, tuple);
@@ -184,7 +183,7 @@ export class Turns implements Service<TransactionWaiter> {
     const { reservation, takes } = waiter;
     const [tuple] = reservation?.scope.tuples ?? [];
     const amount = reservation && amountReserved(reservation);
-    if (amount !== undefined) this.amounts.count(amount, by);
+    if (amount !== undefined) this.#context.amounts.count(amount, by);
     else if (tuple !== undefined && !takes) this.windows.count(tuple, by);
   }
 

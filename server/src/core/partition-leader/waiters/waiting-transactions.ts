@@ -10,9 +10,9 @@ import { isBefore, type Ranked } from '../search/ranked-list.ts';
 import { nameOfFixedValues } from '../search/waiting-index.ts';
 import { FairShares } from '../wait-queue/fair-shares.ts';
 import { type Demand, demandOf, type Waiter } from '../wait-queue/lane.ts';
+import { plus } from '../wait-queue/pending-amounts.ts';
 import { aheadOf, type Contender, type Reservation } from '../wait-queue/reservations.ts';
-import { amountOf, matches, plus } from './needs.ts';
-import type { PendingAmounts } from './pending-amounts.ts';
+import { amountOf, matches } from './needs.ts';
 import { Reruns } from './reruns.ts';
 import { ownerOf, TransactionWaiter, type WaiterOptions } from './transaction-waiter.ts';
 import { amountReserved, Turns } from './turns.ts';
@@ -40,23 +40,22 @@ export function rankOfPlace({ priority, sinceMs, owner }: Omit<Place, 'need'>): 
 export class WaitingTransactions {
   readonly #context: LeaderContext;
   readonly #turns: Turns;
-  readonly #shares = new FairShares();
+  readonly #shares: FairShares;
   readonly #reruns: Reruns;
-  readonly #byOwner = new Map<number, TransactionWaiter>();
+  /** By space, because a client can make up a place, and then by owner. */
+  readonly #bySpace = new Map<SpaceId, Map<number, TransactionWaiter>>();
   readonly #keeping = new Set<TransactionWaiter>();
+  #count = 0;
 
   constructor(context: LeaderContext) {
     this.#context = context;
     this.#turns = new Turns(context);
+    this.#shares = new FairShares((share) => context.waitQueue.reorder(share));
     this.#reruns = new Reruns((waiter) => this.#turns.wake(waiter));
   }
 
   get count(): number {
-    return this.#byOwner.size;
-  }
-
-  get amounts(): PendingAmounts {
-    return this.#turns.amounts;
+    return this.#count;
   }
 
   get needsTicks(): boolean {
@@ -64,23 +63,21 @@ export class WaitingTransactions {
   }
 
   get(space: SpaceId, owner: number): TransactionWaiter | undefined {
-    const waiter = this.#byOwner.get(owner);
-    // A client can make up a place.
-    return waiter?.space === space ? waiter : undefined;
+    return this.#bySpace.get(space)?.get(owner);
   }
 
   // Waits
 
   /** Pass the result to `enter`. */
   create(options: WaiterOptions): TransactionWaiter {
-    const last = options.job === undefined ? this.#byOwner.get(options.owner) : undefined;
+    const last = options.job === undefined ? this.get(options.space, options.owner) : undefined;
     const kept = last === undefined ? options : { ...options, serial: last.serial };
     return new TransactionWaiter(kept, this.#turns, this.#context.nowMs);
   }
 
   /** Begins a wait. It replaces the last one of the same transaction, without a gap in which others could pass. */
   enter(waiter: TransactionWaiter, entering: Entering): void {
-    const last = this.#byOwner.get(waiter.owner);
+    const last = this.get(waiter.space, waiter.owner);
     const isInVain = isSameNeed(last?.need, waiter.need);
     if (entering.fairKey !== undefined) {
       const thing = waiter.need ? nameOfFixedValues(waiter.query.template) : '';
@@ -94,7 +91,9 @@ export class WaitingTransactions {
       this.#remove(last, isInVain);
       for (const each of waiter.kept) this.#turns.enqueue(each);
     }
-    this.#byOwner.set(waiter.owner, waiter);
+    const byOwner = this.#bySpace.get(waiter.space) ?? new Map();
+    this.#bySpace.set(waiter.space, byOwner.set(waiter.owner, waiter));
+    if (last === undefined) this.#count += 1;
     this.#turns.enqueue(waiter);
     this.#watch(waiter, entering);
   }
@@ -144,7 +143,9 @@ export class WaitingTransactions {
 
   leave(waiter: TransactionWaiter | undefined): void {
     if (waiter === undefined || waiter.isGone) return;
-    this.#byOwner.delete(waiter.owner);
+    const byOwner = this.#bySpace.get(waiter.space);
+    if (byOwner?.delete(waiter.owner)) this.#count -= 1;
+    if (byOwner?.size === 0) this.#bySpace.delete(waiter.space);
     this.#remove(waiter, false);
   }
 
@@ -255,7 +256,7 @@ export class WaitingTransactions {
     const reserved = reservations.countedOn(tuple);
     if (reserved.size === 0 || this.#hasReserved(visitor, tuple)) return true;
     const stored = plus(state.tuples.bytesOf(row), earlier?.field ?? 0, earlier?.delta ?? 0);
-    let bytes = this.amounts.after(tuple, stored);
+    let bytes = this.#context.amounts.after(tuple, stored);
     if (visitor.rank === undefined || matches(template, bytes)) return matches(template, bytes);
     const isAhead = aheadOf(visitor);
     for (const each of reserved) {
@@ -272,7 +273,8 @@ export class WaitingTransactions {
   /** Checks what remains without any waiter. For tests. */
   verify(): void {
     if (this.count > 0) return;
-    const { amounts, windows, needsTicks } = this.#turns;
+    const { windows, needsTicks } = this.#turns;
+    const { amounts } = this.#context;
     assert(amounts.size + windows.size === 0, 'a reservation must not outlast its waiter');
     assert(this.#keeping.size === 0 && !needsTicks, 'a turn must not outlast its waiter');
   }

@@ -1,5 +1,6 @@
+import { encodeValue, matching } from '@tuplet/proto';
 import type { TupleId } from '../../../base/ids.ts';
-import { plus } from './needs.ts';
+import { incremented } from '../../partition/grid/increment.ts';
 
 /** What an increment will add to a record. */
 export interface Amount {
@@ -39,4 +40,12 @@ export class PendingAmounts {
     for (const [field, sum] of this.#byTuple.get(tuple)?.sums ?? []) next = plus(next, field, sum);
     return next;
   }
+}
+
+/** A record after an increment. Unchanged if that would fail. */
+export function plus(bytes: Uint8Array, field: number, delta: number): Uint8Array {
+  if (delta === 0) return bytes;
+  matching.bytes += bytes.length;
+  const sum = incremented(bytes, field, encodeValue(delta));
+  return 'bytes' in sum ? sum.bytes : bytes;
 }
