@@ -80,6 +80,7 @@ export {
   jobOutcomes,
 } from './jobs/history.ts';
 export type { Schedule, ScheduleOptions, SpaceSchedules, When } from './jobs/schedules.ts';
+export type { Waiter, WaitQueue, WaitQueueOptions, WaitQueues } from './jobs/wait-queues.ts';
 export type { Space } from './space.ts';
 export type {
   Transaction,

@@ -75,6 +75,7 @@ import {
 } from './grid/queries.ts';
 import { cancel, isTemplate, SpaceJobs } from './jobs/change-jobs.ts';
 import { SpaceSchedules } from './jobs/schedules.ts';
+import { type WaitQueueOptions, type WaitQueues, waitQueueChecks, waitQueues } from './jobs/wait-queues.ts';
 import { toDelete, toIncrement, toPut } from './transactions/changes.ts';
 import { incrementInTurn, transact } from './transactions/transact.ts';
 import type { TransactionFunction, TransactOptions } from './transactions/transaction.ts';
@@ -418,6 +419,21 @@ export class Space {
   count(template?: Template, options?: CallOptions & Omit<ReadOptions, 'waitMs'>): Promise<number> {
     return this.#calls.run(methods.count, options, countChecks, () =>
       count(this.#calls, template, options),
+    );
+  }
+
+  /**
+   * Shows the things that jobs and transactions wait for, each with its supply and its first waiters. A template
+   * leaves out the queues that contradict it.
+   *
+   * ```ts
+   * const { queues } = await space.waitQueues(['gpus', t.rest]);
+   * const { job } = await space.waitQueues(undefined, { job: id }); // job.ahead waiters come first
+   * ```
+   */
+  waitQueues(template?: Template, options?: WaitQueueOptions): Promise<WaitQueues> {
+    return this.#calls.run(methods.waitQueues, options, waitQueueChecks, () =>
+      waitQueues(this.#calls, template, options),
     );
   }
 

@@ -40,6 +40,7 @@ const effects: Readonly<Record<CallName, Effect>> = {
   define: 'sets',
   watchClaim: 'reads',
   listReaders: 'reads',
+  listWaitQueues: 'reads',
   changeJobs: 'sets',
   setSchedule: 'sets',
   deleteSchedule: 'sets',

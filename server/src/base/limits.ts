@@ -290,6 +290,14 @@ export const largeMemoryBytesMax: number = 64 * mebibyte;
 
 /** Maximum number of named readers in a space. Each event of the space is compared with all of them. */
 export const readersMax = 64;
+
+/** Maximum number of wait queues in a listing, and of the waiters that each one shows. */
+export const listedQueuesMax = 100;
+export const listedWaitersMax = 10;
+/** A listing leaves out larger templates and tuples, in bytes. V8 would not hash them either. */
+export const listedBytesMax = 4_096;
+/** The waiters of a listing have at most about this many bytes of templates, besides the first one of each queue. */
+export const listingBytesMax = 262_144;
 /** Maximum size of a named reader's template, in bytes. Every partition stores it. */
 export const readerTemplateBytesMax: number = 4 * kibibyte;
 /**

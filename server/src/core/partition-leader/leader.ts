@@ -43,6 +43,7 @@ import type { LeaderOptions, Settle } from './context/ports.ts';
 import { ReaderCalls } from './events/named-reader-calls.ts';
 import { DefineCalls } from './grid/define-calls.ts';
 import { Housekeeping } from './housekeeping.ts';
+import { Inspections } from './inspection/inspections.ts';
 import { ClaimWatches } from './jobs/claim-watches.ts';
 import { HistoryLimits } from './jobs/history-limits.ts';
 import { Sweeps } from './jobs/sweeps.ts';
@@ -112,6 +113,7 @@ export class Leader implements RowObserver {
   readonly #jobWaiters: JobWaiters;
   readonly #callWaiters: CallWaiters;
   readonly #wakeUps: WakeUps;
+  readonly #inspections: Inspections;
   readonly #shares: Shares;
   readonly #limiter: Limiter;
 
@@ -141,6 +143,11 @@ export class Leader implements RowObserver {
     this.#historyLimits = new HistoryLimits(context);
     this.#sweeps = new Sweeps(context, this.#outboxMessages);
     this.#wakeUps = new WakeUps(context);
+    this.#inspections = new Inspections(context, {
+      transactions: this.#waiters,
+      jobs: this.#jobWaiters,
+      takes: this.#takes,
+    });
     this.#shares = new Shares(context);
     this.#limiter = new Limiter(context);
   }
@@ -588,6 +595,9 @@ export class Leader implements RowObserver {
         return;
       case 'reader-call':
         this.#readers.ask(from, message);
+        return;
+      case 'inspect':
+        this.#inspections.receive(from, message);
         return;
       case 'sweep':
         this.#sweeps.receive(from, message);

@@ -36,6 +36,7 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   count: ['read'],
   aggregate: ['read'],
   get: ['read'],
+  listWaitQueues: ['read'],
   // The names of workers also need `observe`.
   searchHistory: ['read'],
   removeHistory: ['read', 'take'],

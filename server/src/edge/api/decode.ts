@@ -24,6 +24,8 @@ import {
   readMax,
   resultsMax,
   sessionLeaseMsMax,
+  listedBytesMax,
+  listedQueuesMax,
 } from '../../base/limits.ts';
 import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
 import { reasonsMax } from '../../core/partition/jobs/job-life.ts';
@@ -73,6 +75,8 @@ import {
 
 /** Each log entry of a sweep contains its template, and one turn can log hundreds. In bytes. */
 const sweepTemplateBytesMax = 64 * 1_024;
+/** As many wait queues as fit on a screen. */
+const listedQueuesDefault = 20;
 /** Minimum lease of a session, in ms (semantics 4.5). */
 const sessionLeaseMsMin = 1_000;
 assert(
@@ -146,6 +150,8 @@ function requestIn(space: SpaceRef, call: SpaceCall): Request {
       return cancelOf(value, space, operation);
     case 'changeJobs':
       return changeJobsOf(value, space);
+    case 'listWaitQueues':
+      return listWaitQueuesOf(value, space);
     case 'setSchedule':
       return scheduleOf(value, space);
     case 'deleteSchedule':
@@ -157,6 +163,19 @@ function requestIn(space: SpaceRef, call: SpaceCall): Request {
     case 'removeReader':
       return { kind: 'remove-reader', space, name: readerNameOf(value.name) };
   }
+}
+
+function listWaitQueuesOf(message: contract.ListWaitQueuesRequest, space: SpaceRef): Request {
+  const { template, jobId, limit } = message;
+  checkCount('limit', limit, listedQueuesMax);
+  checkSize('template', template?.length ?? 0, [0, listedBytesMax], 'bytes');
+  return {
+    kind: 'list-wait-queues',
+    space,
+    template: template ?? undefined,
+    job: jobId === 0 ? undefined : positive<TupleId>(jobId, 'job_id'),
+    limit: limit || listedQueuesDefault,
+  };
 }
 
 function getOf(message: contract.GetRequest, space: SpaceRef): Request {

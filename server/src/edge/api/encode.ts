@@ -1,11 +1,12 @@
 /** Converts the router's answers into replies for clients. */
 
-import { durationOfMs, timestampOfMs, traceparentLength } from '@tuplet/proto';
+import { durationOfMs, encodeValue, timestampOfMs, traceparentLength } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import { EndingCause, TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
-import type { ReaderSummary, Success } from '../../node/router/request.ts';
+import type { ReaderSummary, Success, WaitQueueListing } from '../../node/router/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
+import type { ListedWaiter } from '../../schema/gen/coordination.ts';
 import type { StepWait } from '../../schema/gen/log.ts';
 import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import { encodeCheck, encodePlace } from './check-codec.ts';
@@ -96,6 +97,8 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
         kind,
         value: { readers: only(answer, 'readers-listed').readers.map(readerDescription) },
       };
+    case 'listWaitQueues':
+      return { kind, value: waitQueues(only(answer, 'wait-queues')) };
     case 'changeJobs':
       return { kind, value: { count: only(answer, 'counted').count } };
     case 'acknowledge': {
@@ -113,6 +116,44 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
       only(answer, 'session-closed');
       return { kind, value: {} };
   }
+}
+
+function waitQueues(listing: WaitQueueListing): contract.ListWaitQueuesResponseInit {
+  const { queues, isTruncated, job, ahead, jobs } = listing;
+  const waiter = (listed: ListedWaiter): contract.WaiterInit => {
+    const { job: jobId, template, count, takes, amount, priority, sinceMs, isWoken } = listed;
+    const { tuple, step, dueMs } = (jobId && jobs.get(jobId)) || {};
+    return {
+      jobId,
+      job: tuple,
+      step,
+      template: template === '' ? undefined : fromByteString(template),
+      count,
+      takes,
+      amount: amount === undefined ? undefined : encodeValue(amount),
+      priority: priority === undefined ? undefined : encodeValue(priority),
+      since: instant(sinceMs),
+      due: instant(dueMs),
+      woken: isWoken,
+    };
+  };
+  return {
+    queues: queues.map(({ template, waiting, sinceMs, waiters, blockedSinceMs, supply }) => ({
+      template: fromByteString(template),
+      waiting,
+      since: instant(sinceMs),
+      waiters: waiters.map(waiter),
+      blockedSince: instant(blockedSinceMs),
+      supply: supply.count,
+      supplyTruncated: supply.isTruncated,
+      example: supply.example,
+      nearest: supply.nearest?.tuple,
+      differingFields: supply.nearest?.fields,
+    })),
+    truncated: isTruncated,
+    job: job && waiter(job),
+    ahead,
+  };
 }
 
 function checkOf(answer: Success): Uint8Array | undefined {

@@ -75,7 +75,7 @@ type CallName = Exclude<RouterCall['kind'], undefined>;
 export function addCalls(server: Pick<Server, 'addService'>, ports: UnaryPorts): void {
   for (const [name, method] of Object.entries(routedMethods)) {
     const unary = unaryMethod(name as CallName, method);
-    const reads = name === 'read' || name === 'get';
+    const reads = name === 'read' || name === 'get' || name === 'listWaitQueues';
     addMethod(server, { ...method, responseStream: true }, unaryHandler(ports, unary, reads));
   }
 }

@@ -42,6 +42,7 @@ import { measureProcess, processInfo } from './process-metrics.ts';
 import { checksText, Readiness } from './readiness.ts';
 import { SlowCalls } from './slow-calls.ts';
 import { loadsOf, type SpaceSources, SpaceTotals, spaceMetrics } from './space-metrics.ts';
+import { WantedTags } from './wanted-tags.ts';
 
 /** How often a node checks its alarms, in ms. */
 const alarmPollMs = 1_000;
@@ -401,7 +402,11 @@ export class Monitor {
         // Diagnostics leave these out, because a tag is a field of tuples.
         const tags =
           this.#node && this.#options.showsTags ? partitionTags(spaceSources(this.#node)) : [];
-        const ofTags = partitionTagMetrics(tags).map(collect);
+        const wanted = this.#wantedTags.metrics(
+          this.#node && spaceSources(this.#node),
+          this.#options.showsTags,
+        );
+        const ofTags = [...partitionTagMetrics(tags), ...wanted].map(collect);
         return { status: 200, metrics: [...ofProcess, ...this.#collect(), ...ofTags] };
       }
       default:

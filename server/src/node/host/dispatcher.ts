@@ -162,6 +162,7 @@ function beginsWork(message: ToLeader): boolean {
     case 'count':
     case 'get':
     case 'reader-call':
+    case 'inspect':
     case 'open-session':
       return true;
     default:

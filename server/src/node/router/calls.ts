@@ -14,6 +14,7 @@ import { type Arranger, arrangeCall } from './kinds/arrange-call.ts';
 import { changeCall } from './kinds/change-plans.ts';
 import { canonicalKeys, DefinitionsCall, defineCall, GetCall } from './kinds/definition-calls.ts';
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
+import { inspectCall } from './kinds/inspect-call.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
 import { OfferedTake } from './kinds/offered-take.ts';
 import { type Calls, ProcedureCall, type ProcedurePorts, untilFailure } from './kinds/procedure.ts';
@@ -30,6 +31,7 @@ import { OwnTransaction } from './procedures/own-transaction.ts';
 import { createReader, listReaders, removeReader } from './procedures/readers.ts';
 import { deleteSchedule, setSchedule } from './procedures/schedules.ts';
 import { takeAcross } from './procedures/take-across.ts';
+import { listWaitQueues } from './procedures/wait-queues.ts';
 import type {
   AcknowledgeRequest,
   ChangeJobsRequest,
@@ -112,6 +114,10 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       return run(making, untilFailure(listReaders(space)));
     case 'remove-reader':
       return run(making, untilFailure(removeReader(space, request.name)));
+    case 'list-wait-queues':
+      return runRead(making, listWaitQueues(spaces, space, request));
+    case 'inspect':
+      return inspectCall(ports, number, space, request.question);
     case 'reader': {
       const partitions = space
         .everywhere()

@@ -17,6 +17,12 @@ import type {
 import { bytesOfNeeds } from '../../core/partition/jobs/wait-table.ts';
 import type {
   DefinitionsAnswer,
+  Inspected,
+  ListedJob,
+  ListedQueue,
+  ListedWaiter,
+  Question,
+  Supply,
   Order,
   Position,
   Query,
@@ -317,6 +323,20 @@ interface ReaderRequest {
   readonly partitions: 'first' | 'all';
   readonly request: ReaderOperation;
 }
+/** See tuplet.v1.ListWaitQueuesRequest. */
+export interface ListWaitQueuesRequest {
+  readonly kind: 'list-wait-queues';
+  readonly space: SpaceRef;
+  readonly template: Uint8Array | undefined;
+  readonly job: TupleId | undefined;
+  readonly limit: number;
+}
+/** Asks partitions about their wait queues. */
+export interface InspectRequest {
+  readonly kind: 'inspect';
+  readonly space: SpaceRef;
+  readonly question: Question;
+}
 /** Returns or continues claims. */
 export interface SettleRequest {
   readonly kind: 'settle';
@@ -429,6 +449,8 @@ export type Request =
   | ArrangeRequest
   | RemoveNamedRequest
   | ReaderRequest
+  | ListWaitQueuesRequest
+  | InspectRequest
   | AcknowledgeRequest
   | OpenSessionRequest
   | KeepSessionRequest
@@ -457,6 +479,7 @@ export function requestBytes(request: Request): number {
     case 'set-schedule':
       return request.tuple.length;
     case 'create-reader':
+    case 'list-wait-queues':
       return request.template?.length ?? 0;
     case 'settle':
       return request.items.reduce((sum, item) => sum + settledBytes(item), 0);
@@ -558,6 +581,17 @@ export interface PartitionSearch extends SearchPlan {
 /** A named reader in all partitions. */
 export type ReaderSummary = Pick<ReaderState, 'options' | 'events' | 'overflowed'>;
 
+/** The wait queues of a space in all partitions. */
+export interface WaitQueueListing {
+  readonly kind: 'wait-queues';
+  readonly queues: readonly (ListedQueue & { readonly supply: Supply })[];
+  readonly isTruncated: boolean;
+  readonly job: ListedWaiter | undefined;
+  readonly ahead: number;
+  /** The jobs among these waiters, unless they have ended meanwhile. */
+  readonly jobs: ReadonlyMap<TupleId, ListedJob>;
+}
+
 /** The answer to a request. The comments name the requests that can have it. */
 export type Answer =
   /** write: the id of each tuple. `single` is set if there is only one. */
@@ -603,6 +637,9 @@ export type Answer =
   | { readonly kind: 'claimed' }
   /** reader. */
   | { readonly kind: 'readers'; readonly byPartition: readonly (readonly ReaderState[])[] }
+  /** inspect. */
+  | { readonly kind: 'inspected'; readonly byPartition: ReadonlyMap<PartitionId, Inspected> }
+  | WaitQueueListing
   | { readonly kind: 'reader-created' }
   | { readonly kind: 'readers-listed'; readonly readers: readonly ReaderSummary[] }
   /** set-schedule. Undefined: it is paused. */

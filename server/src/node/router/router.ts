@@ -70,6 +70,7 @@ const heavyKinds: ReadonlySet<Request['kind']> = new Set([
   'delete-schedule',
   'create-reader',
   'list-readers',
+  'list-wait-queues',
   'define',
   'list-definitions',
   'remove-reader',

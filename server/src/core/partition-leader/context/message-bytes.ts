@@ -3,6 +3,7 @@
 import type { Template } from '@tuplet/proto';
 import type { CallUse, Charge } from '../../../base/call-memory.ts';
 import { noSpace, type SpaceId } from '../../../base/ids.ts';
+import { listedBytesMax } from '../../../base/limits.ts';
 import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { PartChange, SettledClaim } from '../../../schema/gen/log.ts';
 import { bytesOfNeeds } from '../../partition/jobs/wait-table.ts';
@@ -76,6 +77,8 @@ function ownBytes(message: ToLeader): number {
       return message.keys.reduce((bytes, key) => bytes + key.length, overheadBytes);
     case 'validate':
       return overheadBytes + 2 * (message.place ? bytesOfNeeds(message.place) : 0);
+    case 'inspect':
+      return overheadBytes + listedBytesMax;
     case 'sweep':
       return overheadBytes + templateBytes(message.selection.template);
     default:

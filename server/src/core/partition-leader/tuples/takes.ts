@@ -102,6 +102,11 @@ export class Takes implements Service<WaitingTake> {
     return this.#all.count;
   }
 
+  /** For listings. */
+  all(): Iterable<WaitingTake> {
+    return this.#all;
+  }
+
   /** Number of open offers. */
   get offers(): number {
     return this.#openOffers;

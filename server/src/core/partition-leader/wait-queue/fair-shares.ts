@@ -16,24 +16,25 @@ export class FairShare {
   /** The virtual time at which its next waiter would be finished. The lowest one goes first. */
   turn: number;
   waiters = 0;
-  readonly #step: number;
+  /** What each waiter that is served adds to `turn`. */
+  readonly step: number;
 
   constructor(rivals: Rivals, { key, weight }: FairKey) {
     this.rivals = rivals;
     this.key = key;
-    this.#step = 1 / weight;
-    this.turn = rivals.virtualTime + this.#step;
+    this.step = 1 / weight;
+    this.turn = rivals.virtualTime + this.step;
   }
 
   /** Call it when one of its waiters is served. A key that was passed for long must not save up turns. */
   charge(): void {
     this.rivals.virtualTime = Math.max(this.rivals.virtualTime, this.turn);
-    this.turn = this.rivals.virtualTime + this.#step;
+    this.turn = this.rivals.virtualTime + this.step;
   }
 
   /** Call it if that waiter could not use its turn. */
   refund(): void {
-    this.turn -= this.#step;
+    this.turn -= this.step;
   }
 }
 

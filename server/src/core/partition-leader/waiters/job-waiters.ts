@@ -79,7 +79,7 @@ export class JobWaiters implements Alarm {
   }
 
   #enter(wait: WaitRequest, isInherited: boolean): void {
-    const { job, space, need, kept, priority, sinceMs, fairKey, group, runMs } = wait;
+    const { job, space, need, kept, priority, sinceMs, fairKey, group, runMs, beganMs } = wait;
     const { serial, priority: urgency } = rankOfPlace({
       owner: job.tuple,
       isJob: true,
@@ -97,6 +97,7 @@ export class JobWaiters implements Alarm {
       isSpread: this.#isSpread(wait),
       group,
       runMs,
+      beganMs,
       alarm: this,
     });
     this.#waiters.enter(waiter, { kept, fairKey, reads: this.#readsOf(wait, isInherited) });

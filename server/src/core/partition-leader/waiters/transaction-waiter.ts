@@ -58,6 +58,8 @@ export interface WaiterOptions extends Ranked {
   readonly group: number | undefined;
   /** How long its transaction needs to get here after it was woken, in ms, as far as that is known. */
   readonly runMs: number;
+  /** When its wait began, by the clock of a partition. Default: `sinceMs`. */
+  readonly beganMs?: number | undefined;
   readonly alarm: Alarm;
 }
 
@@ -82,6 +84,8 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   readonly service: Service;
   /** When it has entered this queue, in monotonic ms. */
   readonly enteredMs: number;
+  /** Only for operators. A run in vain does not begin it again. */
+  beganMs: number;
   share: FairShare | undefined = undefined;
   lane: Lane | undefined = undefined;
   link: Link<Waiter> | undefined = undefined;
@@ -120,6 +124,7 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
     this.alarm = options.alarm;
     this.service = service;
     this.enteredMs = Math.floor(nowMs);
+    this.beganMs = options.beganMs ?? options.sinceMs;
   }
 
   get takes(): boolean {

@@ -67,6 +67,11 @@ export class WaitingTransactions {
     return waiter?.space === space ? waiter : undefined;
   }
 
+  /** The waiters of all spaces. The iterator stays valid while they come and go. */
+  all(): Iterable<TransactionWaiter> {
+    return this.#byOwner.values();
+  }
+
   // Waits
 
   /** Pass the result to `enter`. */
@@ -87,6 +92,7 @@ export class WaitingTransactions {
     if (last !== undefined) {
       if (isInVain) waiter.seen = last.seen;
       else if (last.hasArrived) this.#turns.served(last, () => false);
+      if (isInVain) waiter.beganMs = last.beganMs;
       if (isInVain && last.wokenFor !== undefined) last.share?.refund();
       waiter.kept = this.#keepTurns(last, entering.kept ?? []);
       this.#remove(last, isInVain);

@@ -83,6 +83,7 @@ export function sendRequests(
     // The server runs the steps of all workers alike. The sum stays below 2^53.
     group: wait.name === '' ? rows.slot(row) * 2 ** 32 + worker + limitedKey : state.partition,
     runMs,
+    beganMs: state.timestampMs,
   });
 }
 

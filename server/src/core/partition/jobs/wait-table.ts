@@ -68,6 +68,11 @@ export class WaitTable {
     return [...this.#waits.values()];
   }
 
+  /** The same without a copy. The iterator stays valid while waits come and go. */
+  values(): Iterator<WaitRequest, undefined> {
+    return this.#waits.values();
+  }
+
   /** Replaces any earlier wait of the same job. */
   add(wait: WaitRequest): void {
     const last = this.#waits.get(wait.job.tuple);

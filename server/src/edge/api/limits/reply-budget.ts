@@ -4,7 +4,7 @@ import { NumberMap } from '@tuplet/proto';
 import { nameBytesMax } from '../../../base/limits.ts';
 import { definitionBytes } from '../../../core/partition/grid/definition.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
-import type { Answer } from '../../../node/router/request.ts';
+import type { Answer, WaitQueueListing } from '../../../node/router/request.ts';
 import type { RouterCall } from '../decode.ts';
 
 /** Overhead of a reply, and of each tuple in it, in bytes. */
@@ -90,6 +90,7 @@ export function repliesTuples({ kind }: RouterCall): boolean {
     case 'get':
     case 'aggregate':
     case 'listDefinitions':
+    case 'listWaitQueues':
     case 'take':
       return true;
     default:
@@ -117,9 +118,21 @@ export function tupleBytesOf(answer: Answer): number {
         (sum, { options }) => sum + (options.template?.length ?? 0) + nameBytesMax,
         0,
       );
+    case 'wait-queues':
+      return listingBytes(answer);
     case 'received':
       return (answer.receipts.length + answer.returned.length) * receiptBytes;
     default:
       return 0;
   }
+}
+
+function listingBytes({ queues, jobs }: WaitQueueListing): number {
+  let bytes = 0;
+  for (const { template, waiters, supply } of queues) {
+    bytes += template.length + ((supply.example ?? supply.nearest?.tuple)?.length ?? 0);
+    for (const waiter of waiters) bytes += waiter.template.length + replyOverheadBytes;
+  }
+  for (const { tuple, step } of jobs.values()) bytes += (tuple?.length ?? 0) + 3 * step.length;
+  return bytes;
 }
