@@ -1,7 +1,6 @@
-import { Fifo } from '@tuplet/proto';
 import test from 'ava';
 import type { TupleId } from '../../../../base/ids.ts';
-import { Locks } from '../../context/locks.ts';
+import { rowBytes } from '../../search/comparison-budget.ts';
 import type { Queues } from '../../search/queues/queues.ts';
 import {
   any,
@@ -15,6 +14,8 @@ import {
   template,
   withSession,
 } from '../../test/testing-bed.ts';
+import { Locks } from '../../wait-queue/locks.ts';
+import { ParkedCalls } from '../../wait-queue/parked-calls.ts';
 
 const job = template('job', any);
 const many = 100;
@@ -59,8 +60,8 @@ test('takes that only find tuples reserved for others do not search again for ea
   t.true(looks.count < 10 * many, `${looks.count} rows looked at`);
 });
 
-test('if many takes search again, each turn costs one slice', (t) => {
-  const group = newGroup(1, { searchSliceRows: 10 });
+test('if many takes search again, each turn has a limit', (t) => {
+  const group = newGroup(1, { comparedBytesMax: 3 * many * rowBytes });
   const session = withSession(group);
   put(group, ...jobs());
   for (let q = 1; q <= many; q += 1) group.receive(1, register(group, operation(session, q), job));
@@ -77,37 +78,37 @@ test('if many takes search again, each turn costs one slice', (t) => {
   let turns = 1;
   for (; group.leader?.hasSlices === true; turns += 1) {
     // A single search is not split: it scans all rows twice.
-    if (looks.count > 4 * many) t.fail(`${looks.count} rows looked at in one turn`);
+    if (looks.count > 8 * many) t.fail(`${looks.count} rows looked at in one turn`);
     looks.count = 0;
     group.leader.flush();
   }
-  t.true(turns >= many, `${turns} turns`);
+  t.true(turns >= many / 8, `${turns} turns`);
   t.deepEqual(group.take('nothing'), []);
   t.is(group.leader?.stats().blocked, many);
 });
 
 test('calls that wait for a tuple with several changes in flight are woken once', (t) => {
-  const woken = { freed: [], awake: new Fifo<() => void>(), queues: {} as Queues };
-  const locks = new Locks(woken);
+  const parked = new ParkedCalls();
+  const locks = new Locks({ freed: [], parked, queues: {} as Queues });
   const tuple = 1 as TupleId;
   for (let count = 0; count < 3; count += 1) locks.enterChange(tuple);
-  locks.block(tuple, () => undefined);
+  parked.park(tuple, () => undefined);
   const awake = [1, 2, 3].map(() => {
-    locks.gone(tuple);
+    locks.changed(tuple);
     locks.leaveChange(tuple);
-    return woken.awake.size;
+    return parked.late.size;
   });
   t.deepEqual(awake, [0, 0, 1]);
 });
 
 test('any number of calls can wait for one tuple', (t) => {
-  const woken = { freed: [], awake: new Fifo<() => void>(), queues: {} as Queues };
-  const locks = new Locks(woken);
+  const parked = new ParkedCalls();
+  const locks = new Locks({ freed: [], parked, queues: {} as Queues });
   const tuple = 1 as TupleId;
   // More than the stack of a test thread can hold as arguments. A server's stack is smaller.
   const all = Array.from({ length: 600_000 }, () => (): void => undefined);
-  for (const blocked of all) locks.block(tuple, blocked);
-  locks.gone(tuple);
-  t.is(woken.awake.size, all.length);
-  t.is(locks.blockedCount, 0);
+  for (const blocked of all) parked.park(tuple, blocked);
+  locks.changed(tuple);
+  t.is(parked.late.size, all.length);
+  t.is(parked.count, 0);
 });
