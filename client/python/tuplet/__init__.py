@@ -22,6 +22,7 @@ from ._notify import Event, Reader
 from ._space import Space
 from ._transaction import Transaction
 from ._values import Matcher, Timestamp, at_least, at_most
+from ._wait_queues import Waiter, WaitQueue, WaitQueues
 from ._worker import Worker
 
 connect = Client
@@ -44,6 +45,9 @@ __all__ = [
     "Timestamp",
     "Transaction",
     "TupletError",
+    "WaitQueue",
+    "WaitQueues",
+    "Waiter",
     "Worker",
     "at_least",
     "at_most",

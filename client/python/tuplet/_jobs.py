@@ -83,17 +83,30 @@ class Jobs:
         return await self._change(template, stop={"reason": reason})
 
     async def redrive(
-        self, template: Sequence[Any] | int, *, retry_in: Seconds | None = None
+        self,
+        template: Sequence[Any] | int,
+        *,
+        retry_in: Seconds | None = None,
+        states: Iterable[str] | None = None,
     ) -> int:
-        """Retries jobs that are dead or awaiting a retry, by template or id. Returns the count."""
+        """Retries jobs that are dead or awaiting a retry, by template or id. Returns the count.
+
+        `states` selects among "dead", "delayed" and "waiting". A waiting job runs again, so that a
+        new handler can wait for something else. Default: the first two.
+        """
         retry = {"retry_in": duration_of(retry_in)}
         if not isinstance(template, int):
-            return await self._change(template, retry=retry)
+            return await self._change(template, states, retry=retry)
         if template < 1:
             raise ValueError(f"an id must be at least 1, got {template}")
-        search = {"template": template_of((...,)), "states": states_of(["dead", "delayed"])}
-        found = (await self._space._call("Read", tuple_id=template, failed=True, **search)).found
-        if not found:
+        chosen = states_of(["dead", "delayed"] if states is None else states)
+        dead, delayed, waiting = states_of(["dead", "delayed", "waiting"])
+        search = {"template": template_of((...,)), "states": [dead, delayed, waiting]}
+        found = (await self._space._call("Read", tuple_id=template, **search)).found
+        # A delayed job that has not failed must keep its delay.
+        if not any(
+            job.state in chosen and (job.state != delayed or job.failures > 0) for job in found
+        ):
             return 0
         error = await self._space._settle(found[0], release=retry)
         if error and error.reason != "CLAIM_LOST":

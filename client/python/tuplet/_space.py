@@ -30,6 +30,7 @@ from ._values import (
     template_of,
     tuple_of,
 )
+from ._wait_queues import WaitQueues, wait_queues_of
 from ._worker import Worker
 
 if TYPE_CHECKING:
@@ -408,6 +409,22 @@ class Space(Grid):
             with self._writing(plain_tuple(first["tuple"])) as trace:
                 return await self._commit({**transaction, "trace": trace}, **options)
         return await self._send("Commit", transaction=transaction, **options)
+
+    async def wait_queues(
+        self, template: Sequence[Any] | None = None, *, job: int | None = None, limit: int = 20
+    ) -> WaitQueues:
+        """Shows the things that jobs and transactions wait for, with their supply and waiters.
+
+        Args:
+            template: leaves out the queues that contradict it.
+            job: the id of a job. The answer then has only its queue, and its place there.
+            limit: the maximum number of queues, up to 100.
+        """
+        if limit < 1 or (job is not None and job < 1):
+            raise ValueError(f"limit and job must be at least 1, got {limit} and {job}")
+        encoded = None if template is None else template_of(template)
+        answer = await self._call("ListWaitQueues", template=encoded, job_id=job, limit=limit)
+        return wait_queues_of(answer)
 
     async def _call(self, method: str, **request: Any) -> Any:
         check_outside_transaction(self)

@@ -330,6 +330,7 @@ const ofSpace = (
   worker: (wrong) => space.worker(['a'], () => {}, wrong),
   increment: (wrong) => space.increment(['a', 1], 1, 1, wrong),
   count: (wrong) => space.count(['a'], wrong),
+  waitQueues: (wrong) => space.waitQueues(['a'], wrong),
   define: (wrong) => space.define('a', {}, wrong),
   definitions: (wrong) => space.definitions(wrong),
   put: (wrong) => space.put(['a', 1], wrong),

@@ -10,7 +10,7 @@ import { type BareClient, committing, methods } from './client.ts';
 /** Each one is stored as `secret-key`, `secret-value` and so on. */
 export const marks: readonly string[] = [
   ...['tag', 'key', 'value', 'failure', 'cancellation', 'stop', 'step', 'result', 'trace'],
-  ...['history', 'schedule', 'reader', 'waiting', 'definition', 'client'],
+  ...['history', 'schedule', 'reader', 'waiting', 'wanted', 'definition', 'client'],
 ];
 
 /** The marks in a text. */
@@ -170,6 +170,8 @@ async function fillWithJobs(
   const running = await take('secret-value', {});
   const step = { name: 'secret-step', result: encodeValue('secret-result') };
   await settle(running, { kind: 'step', value: step });
+  const wait = { name: 'approval', template: template('account', 'secret-wanted', any) };
+  await settle(await take('secret-value', {}), { kind: 'waitFor', value: wait });
   const stopped = await take('secret-value', {});
   await owner.call(methods.cancel, {
     space,

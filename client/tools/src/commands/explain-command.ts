@@ -7,6 +7,7 @@ import {
   type Template,
   type TupleState,
   TupletError,
+  templateBytes,
   type Writable,
 } from '@tuplet/client';
 import { groupsText } from '@tuplet/proto';
@@ -16,10 +17,11 @@ import { defined } from '../defined.ts';
 import { definitionJson, definitionText } from '../definitions.ts';
 import { definitionsHoldingBack } from '../jobs/held-back.ts';
 import { type Compared, compared, mismatchOf } from '../jobs/mismatch.ts';
+import { queueStory, shownQueue } from '../jobs/wait-queues.ts';
 import { formatTuple } from '../language/format.ts';
 import { positionIn, templateIn } from '../language/named.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
-import { causeFor, causeText } from './job-command.ts';
+import { causeFor, causeText, statusOf } from './job-command.ts';
 import { addOrderOptions } from './tuple-commands.ts';
 
 /** The oldest of the ready tuples that fail on the same conditions of a template, and their number. */
@@ -29,6 +31,10 @@ interface Miss extends Compared {
 
 /** Number of misses to show. */
 const missesShown = 5;
+/** Number of wait queues to show. */
+const queuesShown = 3;
+/** The servers reject a larger template as a filter for wait queues, in bytes. */
+const filterBytesMax = 4_096;
 
 export function addExplain(program: Command): void {
   const command = clientCommand(
@@ -43,6 +49,7 @@ export function addExplain(program: Command): void {
       `
 Counts the matches by state. Only ready tuples can be taken. If one is ready, compares it with the
 workers, says why it waits, and names the definitions whose order or limits can hold it back.
+If a matching job is waiting, says what for. If jobs wait for such tuples, shows their queue.
 
 Then shows which partitions a take asks, and how many ready tuples they compare to find all matches. A
 take stops at the first match. INDEX names the fields by which the tuples were found and sorted. Spaces
@@ -89,6 +96,14 @@ export async function explained(
       ? undefined
       : ((await space.readIfExists(template, { states: ['ready'] })) as Tuple | undefined);
   const cause = oldest && (await causeFor(client, space, oldest));
+  const [waiter] =
+    matches.waiting === 0 ? [] : await space.readMany(template, { states: ['waiting'], limit: 1 });
+  const wait = waiter && (await statusOf(client, space, waiter as Tuple));
+  const { queues = [] } =
+    templateBytes(template).length > filterBytesMax
+      ? {}
+      : await space.waitQueues(template, { limit: queuesShown });
+  const waitQueues = queues.map((queue) => shownQueue(queue));
   const parts = [
     table(
       ['STATE', 'MATCHES'],
@@ -100,6 +115,8 @@ export async function explained(
     ...(oldest && cause
       ? [`why ${shortened(formatTuple(oldest as Writable[]))} waits:\n${causeText(oldest, cause)}`]
       : []),
+    ...(wait ? [`why ${shortened(formatTuple(waiter as Writable[]))} waits:\n${wait}`] : []),
+    ...waitQueues.map(queueStory),
     showSearches(searches),
     ...(misses.length > 0 ? [table(missHeads, misses.map(missRow))] : []),
   ];
@@ -108,6 +125,8 @@ export async function explained(
       matches,
       limited: limited.map(definitionJson),
       cause: cause?.text ?? null,
+      wait: wait ?? null,
+      waitQueues,
       searches,
       misses: misses.map(({ fields, count, tuple }) => ({
         fields,

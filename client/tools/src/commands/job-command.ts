@@ -16,6 +16,7 @@ import { type Cause, causeOfWait } from '../jobs/causes.ts';
 import { clientsOf, readById, writtenMsOf } from '../jobs/find.ts';
 import { idleWorkers, kindsOf } from '../jobs/kinds.ts';
 import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent.ts';
+import { placeOf } from '../jobs/wait-queues.ts';
 import { waitText } from '../jobs/wait-text.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
 import { instant, shortened, type Tuple, table, tupleJson } from '../output.ts';
@@ -130,7 +131,7 @@ function endText(events: readonly AnyEvent[]): string {
 
 /** Says what a job that is still in its space waits for. */
 export async function statusOf(client: Client, space: Space, tuple: Tuple): Promise<string> {
-  const { state = 'ready', job } = metaOf(tuple) ?? {};
+  const { id = 0, state = 'ready', job } = metaOf(tuple) ?? {};
   const since = (ms: number): string => ageText(Date.now() - ms);
   const reason = job?.reasons.at(-1);
   switch (state) {
@@ -148,7 +149,9 @@ export async function statusOf(client: Client, space: Space, tuple: Tuple): Prom
       const left = ageText((job?.due?.toMilliseconds() ?? 0) - Date.now());
       if (job?.wait !== undefined) {
         const end = state === 'waiting' ? `, and times out in ${left}` : `, for ${left} more`;
-        return waitText(job.wait) + (job.due === undefined ? '' : end);
+        const text = waitText(job.wait) + (job.due === undefined ? '' : end);
+        const place = state === 'waiting' ? await placeOf(space, id) : undefined;
+        return place === undefined ? text : `${text}\n${place.text}`;
       }
       return reason === undefined
         ? `delayed for ${left} more`

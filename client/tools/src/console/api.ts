@@ -5,6 +5,7 @@ import type { ShownCalls } from '../commands/waiting-command.ts';
 import type { Cause, StuckWork } from '../jobs/causes.ts';
 import type { FailureGroup, Filter } from '../jobs/failures.ts';
 import type { Kind } from '../jobs/kinds.ts';
+import type { JobPlace, ShownQueue } from '../jobs/wait-queues.ts';
 import type { ShownJob, ShownJobs, WantedJobs } from './history.ts';
 
 /** The cluster at one moment. The server sends it every two seconds. */
@@ -266,6 +267,14 @@ export interface ShownSchedule {
   readonly nextMs: number | undefined;
 }
 
+/** Why a job does not run. */
+interface Reasons {
+  /** For a ready job. */
+  readonly cause: Cause | undefined;
+  /** For a waiting job. */
+  readonly place: JobPlace | undefined;
+}
+
 /** The calls. An empty template matches all tuples. */
 export interface ConsoleCalls {
   /** Shows up to `max` matches, from position `from`. If it is too high, the last page. */
@@ -304,7 +313,12 @@ export interface ConsoleCalls {
   tuple(args: {
     readonly space: string;
     readonly id: number;
-  }): Promise<(ShownTuple & Pick<Listed, 'table'> & { readonly cause: Cause | undefined }) | null>;
+  }): Promise<(ShownTuple & Pick<Listed, 'table'> & Reasons) | null>;
+  /** The things that jobs and transactions wait for. */
+  waitQueues(args: { readonly space: string; readonly template: string }): Promise<{
+    readonly queues: readonly ShownQueue[];
+    readonly isTruncated: boolean;
+  }>;
   /** The number of matches by state, and the ready tuples that come closest to the template. */
   explain(args: {
     readonly space: string;

@@ -17,6 +17,7 @@ import { causeOfWait } from '../jobs/causes.ts';
 import { changeEach, readAll, readById, type Version } from '../jobs/find.ts';
 import { readDefinitions } from '../jobs/held-back.ts';
 import { compared, type Mismatch, mismatchOf } from '../jobs/mismatch.ts';
+import { placeOf, shownQueue } from '../jobs/wait-queues.ts';
 import { formatTuple } from '../language/format.ts';
 import { namedDefinitionOf, typeText } from '../language/named.ts';
 import { shortened, type Tuple } from '../output.ts';
@@ -67,6 +68,11 @@ export function consoleCalls(client: Client, feed: Known): ConsoleCalls {
     known: ({ space }) => searches.known(space),
     templateOf: ({ space, text }) => searches.templateOf(space, text),
     tuple: (wanted) => jobOf(client, feed, wanted),
+    async waitQueues({ space, template }) {
+      const filter = template === '' ? undefined : parseSearch(template);
+      const { queues, isTruncated } = await client.space(space).waitQueues(filter);
+      return { queues: queues.map((queue) => shownQueue(queue)), isTruncated };
+    },
     async explain({ space: name, template: text }) {
       const space = client.space(name);
       const template = parseSearch(text);
@@ -110,12 +116,13 @@ async function jobOf(
   const kind = kinds.find((each) => each.space === name && each.tag === tuple[0]);
   const isObserved = spaces.some((each) => each.name === name);
   const waits = isObserved && metaOf(tuple)?.state === 'ready' && kind?.role !== 'record';
-  const [table, [shown], cause] = await Promise.all([
+  const [table, [shown], cause, place] = await Promise.all([
     tableOf(space, [tuple[0] as Writable]),
     shownTuples(client, [tuple], Number.POSITIVE_INFINITY),
     waits ? causeOfWait(client, { space: name, tuple }, workers, kind) : undefined,
+    metaOf(tuple)?.state === 'waiting' ? placeOf(space, id) : undefined,
   ]);
-  return shown === undefined ? null : { ...shown, table, cause };
+  return shown === undefined ? null : { ...shown, table, cause, place };
 }
 
 /** Undefined also if a partition does not answer, because the tuples can be shown without names. */

@@ -7,6 +7,7 @@ import {
   type Template,
   TupletError,
   t,
+  type WaitQueue,
   type Writable,
 } from '@tuplet/client';
 import { allMatchers, mostSimilar, partitionOfId } from '@tuplet/proto';
@@ -20,6 +21,7 @@ import { clientsOf, readSome, readSomeWith } from './find.ts';
 import { readDefinitions } from './held-back.ts';
 import type { IdleWorker, Kind } from './kinds.ts';
 import { type Compared, compare, type Mismatch, mismatchOf } from './mismatch.ts';
+import { shownQueue } from './wait-queues.ts';
 
 /** A worker that waits, but not for this job. */
 export interface NearWorker extends Mismatch {
@@ -162,7 +164,7 @@ function lineText(
   return `${who} busy: ${more}${jobs} ahead of it${time}.`;
 }
 
-/** Jobs of one kind that no worker takes. */
+/** Jobs of one kind that no worker takes, or that wait for a thing in vain. */
 export interface StuckWork {
   readonly space: string;
   readonly tag: string;
@@ -170,13 +172,15 @@ export interface StuckWork {
   readonly id: number | undefined;
   readonly message: string;
   readonly fix: string;
+  /** The template of that thing. */
+  readonly wanted?: string;
 }
 
 /** A worker with a wrong type or in the wrong space never gets the job, so this is named early, in ms. */
 const mistakeMs = 2_000;
 /** Workers restart and pause. After this time, in ms, they are missed. */
 const missedMs = 60_000;
-/** How long the oldest job of a kind is remembered, in ms. */
+/** How long the oldest job of a kind, and the wait queues of a space, are remembered, in ms. */
 const oldestKeptMs = 10_000;
 /** Number of kinds whose oldest job is read. */
 const examinedMax = 20;
@@ -187,13 +191,52 @@ const examinedMax = 20;
 export class StuckFinder {
   readonly #client: Pick<Client, 'space'>;
   #oldest = new Map<string, { readonly atMs: number; readonly job: Promise<Tuple | undefined> }>();
+  #queues = new Map<string, { readonly atMs: number; readonly all: Promise<readonly WaitQueue[]> }>();
 
   constructor(client: Pick<Client, 'space'>) {
     this.#client = client;
   }
 
-  /** The longest wait comes first. */
-  async find(kinds: readonly Kind[], workers: readonly IdleWorker[]): Promise<StuckWork[]> {
+  /** Ready jobs come first, and of those the longest wait. */
+  async find(
+    kinds: readonly Kind[],
+    workers: readonly IdleWorker[],
+    nowMs: number = Date.now(),
+  ): Promise<StuckWork[]> {
+    const found = await Promise.all([this.#ready(kinds, workers), this.#waiting(kinds, nowMs)]);
+    return found.flat();
+  }
+
+  async #waiting(kinds: readonly Kind[], nowMs: number): Promise<StuckWork[]> {
+    this.#queues = new Map(
+      [...this.#queues].filter(([, { atMs }]) => performance.now() - atMs < oldestKeptMs),
+    );
+    const spaces = new Set(kinds.filter(({ waiting }) => waiting > 0).map(({ space }) => space));
+    const found = [...spaces].slice(0, examinedMax).map(async (space) =>
+      (await this.#queuesOf(space)).flatMap((queue): StuckWork[] => {
+        const { template: wanted, waiting, sinceMs, problem: fix } = shownQueue(queue, nowMs);
+        const job = queue.waiters.find(({ id }) => id !== undefined);
+        if (fix === undefined || job === undefined) return [];
+        const who = waiting === 1 ? '1 job' : `${waiting.toLocaleString('en-US')} waiters`;
+        const message = `${who} in ${space} ${waiting === 1 ? 'has waited' : 'have waited up to'} ${ageText(nowMs - sinceMs)} for ${shortened(wanted)}`;
+        return [{ space, tag: String(job.tuple?.[0]), id: job.id, message, fix, wanted }];
+      }),
+    );
+    return (await Promise.all(found)).flat().slice(0, examinedMax);
+  }
+
+  #queuesOf(space: string): Promise<readonly WaitQueue[]> {
+    const list = (): Promise<readonly WaitQueue[]> =>
+      this.#client
+        .space(space)
+        .waitQueues(undefined, { limit: 100, timeoutMs: 2_000 })
+        .then(({ queues }) => queues, ifUnanswered([]));
+    const known = this.#queues.get(space) ?? { atMs: performance.now(), all: list() };
+    this.#queues.set(space, known);
+    return known.all;
+  }
+
+  async #ready(kinds: readonly Kind[], workers: readonly IdleWorker[]): Promise<StuckWork[]> {
     this.#oldest = new Map(
       [...this.#oldest].filter(([, { atMs }]) => performance.now() - atMs < oldestKeptMs),
     );
@@ -254,15 +297,19 @@ export class StuckFinder {
       this.#client
         .space(space)
         .readIfExists([tag, t.rest], { states: ['ready'], timeoutMs: 1_000 })
-        .catch((error: unknown) => {
-          // The sample of the cluster reports nodes that do not answer.
-          if (!(error instanceof TupletError)) throw error;
-          return undefined;
-        });
+        .catch(ifUnanswered(undefined));
     const known = this.#oldest.get(key) ?? { atMs: performance.now(), job: read() };
     this.#oldest.set(key, known);
     return known.job;
   }
+}
+
+/** The sample of the cluster reports nodes that do not answer. */
+function ifUnanswered<Instead>(instead: Instead): (error: unknown) => Instead {
+  return (error) => {
+    if (error instanceof TupletError) return instead;
+    throw error;
+  };
 }
 
 /** Whether workers have taken such jobs, and have stopped. */

@@ -3,8 +3,9 @@ import { formatTemplate } from '../language/format-template.ts';
 
 /** Says what a job waits for, such as `step parts waits for 3 tuples that match part,17,?int`. */
 export function waitText({ name, template, count }: Wait): string {
-  if (name === '') return 'a transaction waits until something that it has read changes';
-  if (template === undefined) return `step ${name} sleeps`;
+  const who = name === '' ? 'a transaction' : `step ${name}`;
+  if (template === undefined)
+    return name === '' ? `${who} waits for a change of what it has read` : `${who} sleeps`;
   const tuples = count === 1 ? 'a tuple that matches' : `${count} tuples that match`;
-  return `step ${name} waits for ${tuples} ${formatTemplate(template)}`;
+  return `${who} waits for ${tuples} ${formatTemplate(template)}`;
 }

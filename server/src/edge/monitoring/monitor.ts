@@ -109,6 +109,7 @@ export class Monitor {
   readonly #calls = new CallLatencies();
   #port: OperatorPort | undefined;
   #node: ServingNode | undefined;
+  readonly #wantedTags = new WantedTags();
   #totals: SpaceTotals | undefined;
   /** The metrics of the node, without those of spaces. */
   #metrics: readonly Metric[] = [];
@@ -402,10 +403,10 @@ export class Monitor {
         // Diagnostics leave these out, because a tag is a field of tuples.
         const tags =
           this.#node && this.#options.showsTags ? partitionTags(spaceSources(this.#node)) : [];
-        const wanted = this.#wantedTags.metrics(
-          this.#node && spaceSources(this.#node),
-          this.#options.showsTags,
-        );
+        const { host } = this.#node ?? {};
+        const wanted = host
+          ? this.#wantedTags.metrics(host.map.cluster, host.partitions(), this.#options.showsTags)
+          : [];
         const ofTags = [...partitionTagMetrics(tags), ...wanted].map(collect);
         return { status: 200, metrics: [...ofProcess, ...this.#collect(), ...ofTags] };
       }

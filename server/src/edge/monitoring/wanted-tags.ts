@@ -16,14 +16,13 @@ const tagBytesMax = 66;
 /** The tag of `actual` in a Matcher message. */
 const actualTag = 0x1a;
 
-interface Sources {
-  readonly cluster: Pick<ClusterMap, 'spaceById' | 'lineage'>;
-  /** `clockMs`: the partition's clock, if this node leads it. */
-  partitions(): readonly {
-    readonly partition: PartitionId;
-    readonly clockMs: number | undefined;
-    readonly state: { readonly waits: Waits };
-  }[];
+type Cluster = Pick<ClusterMap, 'spaceById' | 'lineage'>;
+
+interface Partition {
+  readonly partition: PartitionId;
+  /** Its clock, if this node leads it. */
+  readonly clockMs: number | undefined;
+  readonly state: { readonly waits: Waits };
 }
 
 type Waits = Pick<WaitTable, 'values' | 'count'>;
@@ -49,10 +48,10 @@ export class WantedTags {
   readonly #censuses = new WeakMap<Waits, Census>();
 
   /** Without `showsTags`, each space has one value for all tags. */
-  metrics({ cluster, partitions }: Sources, showsTags: boolean): readonly Metric[] {
+  metrics(cluster: Cluster, partitions: readonly Partition[], showsTags: boolean): readonly Metric[] {
     const { initialPartitions } = cluster.lineage;
     // Protocol A1: an initial partition has the waits of all its descendants.
-    const led = partitions().filter(
+    const led = partitions.filter(
       ({ partition, clockMs }) => clockMs !== undefined && partition <= initialPartitions,
     );
     const all = led.reduce((sum, { state }) => sum + state.waits.count, 0) || 1;
@@ -107,7 +106,7 @@ export class WantedTags {
 type IsOwn = (space: SpaceId, tag: string) => boolean;
 
 /** A job also waits in the partitions of its other reads. Only that of the wanted tag counts it. */
-function ownership(cluster: Sources['cluster'], partition: PartitionId): IsOwn {
+function ownership(cluster: Cluster, partition: PartitionId): IsOwn {
   const { initialPartitions } = cluster.lineage;
   const routings = new Map<SpaceId, Routing>();
   return (id, tag) => {

@@ -14,6 +14,7 @@ import { go, isOfSpace, linkTo, type PageName, type Place, usePlace } from './pl
 import { Schedules } from './schedules.tsx';
 import { SearchField, SearchPage } from './search.tsx';
 import { call, followSamples, hasLogin } from './server.ts';
+import { SharedThings } from './shared-things.tsx';
 import { TuplePage } from './tuple.tsx';
 import { Tuples } from './tuples.tsx';
 import { Why } from './why.tsx';
@@ -28,6 +29,7 @@ const titles: Readonly<Record<PageName, string>> = {
   schedules: 'Schedules',
   search: 'Search',
   history: 'History',
+  shared: 'Shared things',
 };
 
 export function App(): JSX.Element {
@@ -98,6 +100,8 @@ function Page({
       return <Live space={space} template={template ?? ''} isPast={query.has('past')} />;
     case 'why':
       return <Why sample={sample} space={space} template={template} />;
+    case 'shared':
+      return <SharedThings sample={sample} space={space} template={template ?? ''} />;
     case 'schedules':
       return <Schedules sample={sample} space={space} />;
     case 'history':

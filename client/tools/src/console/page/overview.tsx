@@ -30,12 +30,14 @@ export function Overview({
               <p>{fix}</p>
             </li>
           ))}
-          {stuck.map(({ space: name, tag, id, message, fix }) => (
-            <li key={`${name} ${tag}`} class="stuck">
+          {stuck.map(({ space: name, tag, id, message, fix, wanted }) => (
+            <li key={`${name} ${wanted ?? tag}`} class="stuck">
               <strong>{message}</strong>
               <p>
                 {fix}{' '}
-                {id === undefined ? (
+                {wanted !== undefined ? (
+                  <a href={linkTo('shared', name, { template: wanted })}>Show the queue</a>
+                ) : id === undefined ? (
                   <a href={linkTo('tuples', name, { q: searchFor(tag), state: 'ready' })}>
                     Show the jobs
                   </a>

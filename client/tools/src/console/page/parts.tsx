@@ -109,6 +109,11 @@ export function Details({ tuple }: { readonly tuple: ShownTuple }): JSX.Element 
           ready <Time ms={dueMs} />{' '}
         </span>
       )}
+      {state === 'waiting' && (
+        <span>
+          <bdi>{tuple.wait}</bdi>{' '}
+        </span>
+      )}
       {state === 'waiting' && dueMs !== undefined && (
         <span>
           times out <Time ms={dueMs} />{' '}

@@ -2,7 +2,7 @@
 import { useEffect, useState } from 'preact/hooks';
 
 /** The pages of a space have its name in their address. */
-const spacePages = ['tuples', 'why', 'live', 'schedules', 'history'] as const;
+const spacePages = ['tuples', 'shared', 'why', 'live', 'schedules', 'history'] as const;
 type SpacePage = (typeof spacePages)[number];
 const otherPages = ['failures', 'cluster', 'search'] as const;
 export type PageName = 'overview' | (typeof otherPages)[number] | SpacePage;

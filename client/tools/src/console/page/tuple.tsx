@@ -9,6 +9,7 @@ import { EventTable, type Followed, useEvents } from './events.tsx';
 import { Moments } from './history.tsx';
 import { duration, Loading, number, State, some, states, Time, useCall } from './parts.tsx';
 import { linkTo } from './place.ts';
+import { Thing } from './shared-things.tsx';
 
 export function TuplePage({
   sample,
@@ -75,6 +76,16 @@ export function TuplePage({
       ) : (
         <>
           {tuple.cause && <Why cause={tuple.cause} fields={tuple.fields} />}
+          {tuple.place && (
+            <section
+              class={`cause ${tuple.place.queue?.problem ? 'stuck' : ''}`}
+              aria-label="Why it waits"
+            >
+              <p>
+                <bdi>{tuple.place.text}</bdi>
+              </p>
+            </section>
+          )}
           <div class="bar">
             {!sample.isReadOnly && (
               <Changes
@@ -90,6 +101,7 @@ export function TuplePage({
             />
           </div>
           <Facts tuple={tuple} />
+          {tuple.place?.queue && <Thing space={space} queue={tuple.place.queue} current={id} />}
           <h2 title="Counted from 0, as in the keys of definitions">Fields</h2>
           <ol class="fields" start={0}>
             {tuple.fields.map((field, at) => (

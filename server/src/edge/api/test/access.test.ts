@@ -118,6 +118,7 @@ const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
   ],
   [['take'], { kind: 'deleteSchedule', value: { space, name: 'sales' } }],
   [['notify', 'take', 'write'], { kind: 'createReader', value: { space, name: 'billing' } }],
+  [['read'], { kind: 'listWaitQueues', value: { space } }],
   [['notify'], { kind: 'listReaders', value: { space } }],
   [['notify', 'take'], { kind: 'removeReader', value: { space, name: 'billing' } }],
   ['user', { kind: 'openSession', value: {} }],

@@ -124,6 +124,7 @@ test.serial('a small account has room for few calls that cause much work [10.10]
     { kind: 'changeJobs', value: { space, template: template('none'), change } },
     { kind: 'deleteSchedule', value: { space, name: 'none' } },
     { kind: 'listReaders', value: { space } },
+    { kind: 'listWaitQueues', value: { space } },
     laborious.smallTuples,
     laborious.longLists,
   ] as const) {

@@ -46,7 +46,7 @@ const users: readonly (readonly [rights: Right[], space: string, maySee: string[
   [['write'], 'vault', ['definition']],
   [['observe'], 'vault', ['definition']],
   [['notify'], 'vault', ['definition', 'reader', ...inTuples]],
-  [['read'], 'vault', ['definition', 'stop', 'step', 'result', 'trace', ...inTuples]],
+  [['read'], 'vault', ['definition', 'stop', 'step', 'result', 'trace', 'wanted', ...inTuples]],
 ];
 
 /** The requests of each RPC. Reads come first, so that the owner sees all marks before it changes them. */
@@ -73,6 +73,7 @@ function probesOf(space: string, guesses: Guesses): Omit<Probes, 'exchange'> {
     describeCluster: [{ withSpaces: true, withWaiting: true, sessions }],
     listDefinitions: [{ space }],
     listReaders: [{ space }],
+    listWaitQueues: [{ space }, ...claims.map(({ tupleId: jobId }) => ({ space, jobId }))],
     count: [{ space }, ...takes.map((transaction) => ({ space, template: jobs, transaction }))],
     aggregate: [{ space, template: accounts, kind: contract.AggregateKind.MAX, field: '2' }],
     get: [{ space, tag: account, keys: [encodeValue('known')] }],

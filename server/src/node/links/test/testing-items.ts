@@ -46,6 +46,7 @@ import type {
   Full,
   MapOutcome,
   Query,
+  Question,
   ReaderOperation,
   Reading,
   RequestedPart,
@@ -366,6 +367,15 @@ const epoch = (prng: Prng): Term => wide<Term>(prng);
 
 /** Messages to leaders by kind. */
 export const toLeaders: Makers<ToLeader> = {
+  inspect: (prng) => {
+    const { template } = query(prng);
+    const question = prng.pick<Question>([
+      { kind: 'waiters', template, job: maybe(prng, wide<TupleId>), limit: prng.between(1, 100) },
+      { kind: 'supply', template, takes: flag(prng) },
+      { kind: 'jobs', ids: several(prng, 0, wide<TupleId>) },
+    ]);
+    return { kind: 'inspect', call: call(prng), space: space(prng), question };
+  },
   'step-failed': (prng) => ({
     ...{ kind: 'step-failed', call: call(prng), job: claimKey(prng), isShort: flag(prng) },
   }),
@@ -530,6 +540,26 @@ const merge = (prng: Prng): Merge => ({
 });
 
 export const answers: Makers<Answer> = {
+  inspected: (prng) => {
+    const waiter = {
+      ...{ job: maybe(prng, wide<TupleId>), template: 'a', count: prng.uint32(), takes: flag(prng) },
+      ...{ amount: -prng.between(1, 9), priority: 1, sinceMs: orZero(prng), isWoken: flag(prng) },
+    };
+    const queue = {
+      ...{ template: 'b', takes: flag(prng), waiting: orZero(prng), sinceMs: orZero(prng) },
+      ...{ waiters: [waiter], blockedSinceMs: maybe(prng, orZero) },
+    };
+    const nearest = { tuple: key(prng), fields: [0, 2], distance: prng.uint32() };
+    return {
+      kind: 'inspected',
+      waiters: { queues: [queue], isTruncated: flag(prng), job: waiter, ahead: orZero(prng) },
+      supply: {
+        ...{ count: orZero(prng), isTruncated: flag(prng), hasMatch: flag(prng) },
+        ...{ example: maybe(prng, key), nearest },
+      },
+      jobs: [{ id: wide<TupleId>(prng), tuple: key(prng), step: 'c', dueMs: maybe(prng, orZero) }],
+    };
+  },
   'step-due': (prng) => ({
     ...{ kind: 'step-due', space: space(prng), job: claimKey(prng), sinceMs: wide(prng) },
     wait: { kind: 'wait', name: 'nap', timeoutMs: wide(prng), need: undefined, partitions: [] },

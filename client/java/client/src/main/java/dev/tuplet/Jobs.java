@@ -54,9 +54,13 @@ public final class Jobs {
     return space.call(request).getCancel().getCancelled();
   }
 
-  /** Retries matches that are dead or awaiting a retry. Returns their number. */
-  public long redrive(Template<?> template) {
-    return change(template, ChangeJobsRequest.newBuilder().setRetry(JobRetry.getDefaultInstance()));
+  /**
+   * Retries matches that are dead or awaiting a retry, or only those in these states. Returns their
+   * number. With {@code WAITING}, jobs run again, so that a new handler can wait for something else.
+   */
+  public long redrive(Template<?> template, State... states) {
+    var request = ChangeJobsRequest.newBuilder().addAllStates(Space.encode(states));
+    return change(template, request.setRetry(JobRetry.getDefaultInstance()));
   }
 
   /** Retries the job with this id, if it has failed. Returns whether it did. */

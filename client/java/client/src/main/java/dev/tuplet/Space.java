@@ -8,6 +8,7 @@ import dev.tuplet.v1.Cancellation;
 import dev.tuplet.v1.ChangeJobsRequest;
 import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.CommitRequest;
+import dev.tuplet.v1.ListWaitQueuesRequest;
 import dev.tuplet.v1.OperationId;
 import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.Reply;
@@ -314,6 +315,28 @@ public final class Space extends Grid {
   /** Returns the calls that stop, retry and find jobs. */
   public Jobs jobs() {
     return new Jobs(this);
+  }
+
+  /**
+   * Shows up to {@code limit} things that jobs and transactions wait for, at most 100. Leaves out
+   * those that contradict the template. For all, pass {@code Template.of(Tuple.class)}.
+   */
+  public WaitQueue.Listing waitQueues(Template<?> template, int limit) {
+    if (limit < 1) throw new IllegalArgumentException("limit must be at least 1, got " + limit);
+    var request = ListWaitQueuesRequest.newBuilder().setTemplate(template.encoded).setLimit(limit);
+    var answer = call(request).getListWaitQueues();
+    var queues = answer.getQueuesList().stream().map(WaitQueue::decode).toList();
+    return new WaitQueue.Listing(queues, answer.getTruncated());
+  }
+
+  /** Returns the place of the job with this id in its wait queue. Empty if it does not wait. */
+  public Optional<WaitQueue.Place> waitQueueOf(long id) {
+    if (id < 1) throw new IllegalArgumentException("an id must be at least 1, got " + id);
+    var answer = call(ListWaitQueuesRequest.newBuilder().setJobId(id)).getListWaitQueues();
+    if (!answer.hasJob()) return Optional.empty();
+    var queue = answer.getQueuesCount() == 0 ? null : WaitQueue.decode(answer.getQueues(0));
+    var job = WaitQueue.decode(answer.getJob());
+    return Optional.of(new WaitQueue.Place(job, answer.getAhead(), queue));
   }
 
   /** Returns the calls for schedules. */
