@@ -119,3 +119,26 @@ async def test_a_lost_claim_without_a_worker_runs_no_step(space):
         await claim.step("charge", keys.append)
     assert keys == []
     assert claim.lost
+
+
+async def test_a_waiting_job_is_listed_and_can_be_redriven(space):
+    wanted = ["paid"]
+
+    async def ship(claim):
+        await claim.wait_for("payment", (wanted[0], "north"))
+        return [("shipped",)]
+
+    await space.write(("paid", "North"))
+    async with space.worker(("order", int), ship):
+        await space.write(("order", 1))
+        while not (queues := (await space.wait_queues(("paid", ...))).queues):
+            pass
+        assert (queues[0].nearest, queues[0].differing_fields) == (("paid", "North"), [1])
+        job = (await space.wait_queues(job=queues[0].waiters[0].id)).job
+        assert (job.tuple, job.step, job.amount) == (("order", 1), "payment", None)
+        wanted[0] = "settled"
+        await space.write(("settled", "north"))
+        assert await space.jobs.redrive(("order", int)) == 0
+        assert await space.jobs.redrive(job.id) == 0
+        assert await space.jobs.redrive(("order", int), states=["waiting"]) == 1
+        await space.take(("shipped",))

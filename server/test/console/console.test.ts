@@ -14,7 +14,7 @@ import { chromium } from 'playwright-core';
 import { startCommand } from '../process/command.ts';
 import { repositoryRoot } from '../repository.ts';
 import { Authority } from '../transport/authority.ts';
-import { adminToken, startScene } from './scene.ts';
+import { adminToken, fillLab, startScene } from './scene.ts';
 
 const screenshots = process.env['TUPLET_SCREENSHOTS'] && join(repositoryRoot, 'build/screenshots');
 const scene = await startScene();
@@ -51,6 +51,7 @@ const addresses = {
   dead: '/tuples/mail?state=dead',
   table: '/tuples/hall?q=seat,...&order=-3',
   why: '/why/orders',
+  shared: '/shared/orders',
   live: '/live/mail?past=yes',
   schedules: '/schedules/reports',
   history: '/history/archive?q=olga',
@@ -616,6 +617,41 @@ test.serial('users log in, and have the rights of their token', async (t) => {
   running.child.kill('SIGINT');
   t.is((await running.ended).code, 0);
 });
+
+test.serial(
+  'a job that waits for a mistyped record is a problem, and leads to its queue',
+  async (t) => {
+    await using _ = await fillLab(scene.client);
+    const picture = (path: string): Promise<unknown> | undefined =>
+      screenshots === undefined ? undefined : page.screenshot({ path: join(repositoryRoot, path) });
+    await open('/');
+    const problem = page.getByRole('listitem').filter({ hasText: '1 job in lab has waited' });
+    await problem.getByText('field 1 is North, but the waiter asks for north').waitFor();
+    await picture('build/screenshots/shared-problem.png');
+    await problem.getByRole('link', { name: 'Show the queue' }).click();
+    await page.locator('.thing.stuck').waitFor();
+    t.deepEqual(await page.locator('.thing mark').allTextContents(), ['North']);
+    await page.getByRole('link', { name: 'Shared things' }).click();
+    const gpus = page.locator('.thing', { hasText: 'gpus,a100,3' });
+    await gpus.getByRole('row', { name: /large-model.*blocks the others/ }).waitFor();
+    const names = await gpus.locator('tbody a').allTextContents();
+    t.deepEqual(
+      names.map((name) => name.split(',')[1]),
+      ['large-model', 'dictate', 'detect', 'segment'],
+    );
+    await page.setViewportSize({ width: 1100, height: 640 });
+    await picture('docs/guides/console-shared.png');
+    await page.setViewportSize({ width: 390, height: 900 });
+    await picture('build/screenshots/shared-390.png');
+    t.is(await page.evaluate(() => document.documentElement.scrollWidth), 390);
+    await page.setViewportSize(size);
+    await gpus.getByRole('link', { name: 'segment' }).click();
+    await page.getByText('3 waiters are ahead, and the first is training,large-model').waitFor();
+    t.notRegex((await page.locator('.facts').textContent()) ?? '', /Ready/);
+    await picture('build/screenshots/shared-job.png');
+    await open(addresses.empty);
+  },
+);
 
 test.serial('all pages are accessible on phones and large screens, light and dark', async (t) => {
   const devtools = await context.newCDPSession(page);

@@ -190,3 +190,46 @@ async function finishJobs(shop: Space): Promise<void> {
   await shop.writeMany(Array.from({ length: 60 }, (_, at) => ['order', 100 + at]));
   await shop.cancel(['order', t.int], { reason: 'out of stock' });
 }
+
+/** The scheduler of the guide "Share scarce things", with a large training at the head of the queue. */
+export async function fillLab(client: Client): Promise<AsyncDisposable> {
+  await client.admin.createSpace('lab');
+  const lab = client.space('lab');
+  const Gpus = await lab.define('gpus', {
+    fields: { model: t.string, free: t.int },
+    ...{ key: 'model', unique: true, overtake: false },
+  });
+  const Budget = await lab.define('budget', {
+    fields: { team: t.string, credits: t.int },
+    ...{ key: 'team', unique: true },
+  });
+  const Training = await lab.define('training', {
+    fields: { id: t.string, team: t.string, gpus: t.int, cost: t.int, urgency: t.int },
+    ...{ key: 'team', fair: true, priority: 'urgency' },
+  });
+  await lab.put(Gpus({ model: 'a100', free: 3 }));
+  for (const team of ['vision', 'speech', 'North']) await lab.put(Budget({ team, credits: 900 }));
+  const worker = lab.worker(Training.where({}), async ({ team, gpus, cost }, claim) => {
+    await claim.transact('borrow', (tx) => {
+      const wait = { wait: true };
+      tx.increment(Budget.where({ team, credits: t.atLeast(cost) }), 'credits', -cost, wait);
+      tx.increment(Gpus.where({ model: 'a100', free: t.atLeast(gpus) }), 'free', -gpus, wait);
+    });
+  });
+  for (const [id, team, gpus, urgency] of [
+    ['large-model', 'vision', 8, 1],
+    ['detect', 'vision', 2, 0],
+    ['segment', 'vision', 1, 0],
+    ['dictate', 'speech', 4, 0],
+    ['forecast', 'north', 1, 0],
+  ] as const) {
+    const { id: job } = await lab.write(Training({ id, team, gpus, cost: 10 * gpus, urgency }));
+    while ((await lab.waitQueues(undefined, { job })).job === undefined);
+  }
+  return {
+    [Symbol.asyncDispose]: async () => {
+      await worker.close();
+      await client.admin.dropSpace('lab');
+    },
+  };
+}
