@@ -75,7 +75,12 @@ import {
 } from './grid/queries.ts';
 import { cancel, isTemplate, SpaceJobs } from './jobs/change-jobs.ts';
 import { SpaceSchedules } from './jobs/schedules.ts';
-import { type WaitQueueOptions, type WaitQueues, waitQueueChecks, waitQueues } from './jobs/wait-queues.ts';
+import {
+  type WaitQueueOptions,
+  type WaitQueues,
+  waitQueueChecks,
+  waitQueues,
+} from './jobs/wait-queues.ts';
 import { toDelete, toIncrement, toPut } from './transactions/changes.ts';
 import { incrementInTurn, transact } from './transactions/transact.ts';
 import type { TransactionFunction, TransactOptions } from './transactions/transaction.ts';

@@ -96,7 +96,8 @@ const queueHeads = ['SPACE', 'SHARED THING', 'SUPPLY', 'WAITERS', 'OLDEST', 'FIR
 function queueRow(queue: Listed): readonly string[] {
   const { space, template, supply, waiting, sinceMs, waiters, nearest, blockedSinceMs } = queue;
   const age = (ms: number): string => formatAge(Math.max(0, Date.now() - ms));
-  const blocks = blockedSinceMs === undefined ? '' : `first blocks others for ${age(blockedSinceMs)}`;
+  const blocks =
+    blockedSinceMs === undefined ? '' : `first blocks others for ${age(blockedSinceMs)}`;
   const note = nearest ? `nearest: ${shortened(nearest.fields.join(','))}` : blocks;
   const first = shortened(waiters[0]?.name ?? '', 30);
   return [space, shortened(template), supply, String(waiting), age(sinceMs), first, note];
@@ -114,7 +115,10 @@ export async function waitingIn(
   only?: string,
 ): Promise<{ readonly waiting: readonly ShownCalls[]; readonly cluster: ClusterDescription }> {
   if (only !== undefined) await admin.describeSpace(only);
-  const cluster = await admin.describeCluster({ withWaiting: true, withSpaces: only === undefined });
+  const cluster = await admin.describeCluster({
+    withWaiting: true,
+    withSpaces: only === undefined,
+  });
   const waiting = shownCalls(cluster).filter(({ space }) => only === undefined || space === only);
   return { waiting, cluster };
 }

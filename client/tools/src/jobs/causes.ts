@@ -191,7 +191,10 @@ const examinedMax = 20;
 export class StuckFinder {
   readonly #client: Pick<Client, 'space'>;
   #oldest = new Map<string, { readonly atMs: number; readonly job: Promise<Tuple | undefined> }>();
-  #queues = new Map<string, { readonly atMs: number; readonly all: Promise<readonly WaitQueue[]> }>();
+  #queues = new Map<
+    string,
+    { readonly atMs: number; readonly all: Promise<readonly WaitQueue[]> }
+  >();
 
   constructor(client: Pick<Client, 'space'>) {
     this.#client = client;

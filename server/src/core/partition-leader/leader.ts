@@ -537,6 +537,7 @@ export class Leader implements RowObserver {
     return false;
   }
 
+  // biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each message.
   #dispatch(from: RouterId, message: ToLeader): void {
     switch (message.kind) {
       case 'take':

@@ -19,13 +19,13 @@ import { nodeProgram, type PartitionId, type TimestampMs, type TupleId } from '.
 import {
   heartbeatMsMax,
   holdMsMax,
+  listedBytesMax,
+  listedQueuesMax,
   nameBytesMax,
   readerTemplateBytesMax,
   readMax,
   resultsMax,
   sessionLeaseMsMax,
-  listedBytesMax,
-  listedQueuesMax,
 } from '../../base/limits.ts';
 import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
 import { reasonsMax } from '../../core/partition/jobs/job-life.ts';

@@ -48,7 +48,11 @@ export class WantedTags {
   readonly #censuses = new WeakMap<Waits, Census>();
 
   /** Without `showsTags`, each space has one value for all tags. */
-  metrics(cluster: Cluster, partitions: readonly Partition[], showsTags: boolean): readonly Metric[] {
+  metrics(
+    cluster: Cluster,
+    partitions: readonly Partition[],
+    showsTags: boolean,
+  ): readonly Metric[] {
     const { initialPartitions } = cluster.lineage;
     // Protocol A1: an initial partition has the waits of all its descendants.
     const led = partitions.filter(
@@ -118,7 +122,11 @@ function ownership(cluster: Cluster, partition: PartitionId): IsOwn {
   };
 }
 
-function add(counts: Counts, { space, sinceMs, beganMs = sinceMs }: WaitRequest, name: string): void {
+function add(
+  counts: Counts,
+  { space, sinceMs, beganMs = sinceMs }: WaitRequest,
+  name: string,
+): void {
   const tags = counts.get(space) ?? new Map<string, Wanted>();
   const tag = tags.has(name) || tags.size < countedTagsMax ? name : '';
   const wanted = tags.get(tag) ?? { tag, jobs: 0, sinceMs: beganMs };

@@ -21,15 +21,15 @@ import type {
   ListedJob,
   ListedQueue,
   ListedWaiter,
-  Question,
-  Supply,
   Order,
   Position,
   Query,
+  Question,
   ReaderOperation,
   ReaderState,
   SearchPlan,
   StepDue,
+  Supply,
 } from '../../schema/gen/coordination.ts';
 import type {
   ClaimAction,

@@ -65,8 +65,7 @@ export class Inspections {
 
   #supply(space: SpaceId, { template, takes }: AskSupply): Supply {
     const { tuples } = this.#context.state;
-    const isFree = (row: Row): boolean =>
-      !takes || !this.#context.locks.isTaken(tuples.idOf(row));
+    const isFree = (row: Row): boolean => !takes || !this.#context.locks.isTaken(tuples.idOf(row));
     const { rows, isAll } = this.#find(space, template);
     const hasMatch = rows.length > 0 || this.#hasClaimed(space, template);
     const free = rows.filter(isFree);

@@ -250,6 +250,6 @@ function listed(waiter: Waiter): ListedWaiter {
     amount: transaction?.need?.amount?.delta,
     priority: waiter.priority === 0 ? undefined : floatOf(waiter.priority),
     sinceMs: beganMsOf(waiter),
-    isWoken: transaction !== undefined && transaction.isWoken && !transaction.hasArrived,
+    isWoken: transaction?.isWoken === true && !transaction.hasArrived,
   };
 }

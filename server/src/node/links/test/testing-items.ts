@@ -542,7 +542,12 @@ const merge = (prng: Prng): Merge => ({
 export const answers: Makers<Answer> = {
   inspected: (prng) => {
     const waiter = {
-      ...{ job: maybe(prng, wide<TupleId>), template: 'a', count: prng.uint32(), takes: flag(prng) },
+      ...{
+        job: maybe(prng, wide<TupleId>),
+        template: 'a',
+        count: prng.uint32(),
+        takes: flag(prng),
+      },
       ...{ amount: -prng.between(1, 9), priority: 1, sinceMs: orZero(prng), isWoken: flag(prng) },
     };
     const queue = {
