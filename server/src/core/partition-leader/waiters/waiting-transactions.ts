@@ -23,6 +23,8 @@ interface Entering {
   readonly fairKey: FairKey | undefined;
   /** Its reads in this partition. Undefined if they are lost, so that it must run again. */
   readonly reads: readonly ReadId[] | undefined;
+  /** Set for a read of the router. It uses nothing up, so it need not run in turn. */
+  readonly onlyReads?: boolean | undefined;
 }
 
 /** A transaction that reads or commits here. */
@@ -100,7 +102,7 @@ export class WaitingTransactions {
     }
     this.#byOwner.set(waiter.owner, waiter);
     this.#turns.enqueue(waiter);
-    this.#watch(waiter, entering.reads);
+    this.#watch(waiter, entering);
   }
 
   /**
@@ -120,11 +122,12 @@ export class WaitingTransactions {
     });
   }
 
-  #watch(waiter: TransactionWaiter, reads: readonly ReadId[] | undefined): void {
+  #watch(waiter: TransactionWaiter, { reads, onlyReads }: Entering): void {
     const { openReads, leadership } = this.#context;
     const changed = (cause: TupleId | 0): void => {
       waiter.isStale = true;
-      this.#reruns.add(waiter, cause, this.#context.nowMs);
+      if (onlyReads) this.#turns.wake(waiter);
+      else this.#reruns.add(waiter, cause, this.#context.nowMs);
     };
     const isLost = reads?.some((read) => read.leadership !== leadership);
     if (reads === undefined || isLost) this.#turns.wake(waiter);
@@ -207,12 +210,18 @@ export class WaitingTransactions {
     return tuple !== undefined && this.#turns.windows.isExclusive(tuple);
   }
 
+  /** Call it when a transaction has prepared these effects here. The end of its job's wait can precede the outcome. */
+  prepared(space: SpaceId, place: Place, effects: readonly Effect[]): void {
+    const waiter = this.get(space, ownerOf(place));
+    if (waiter !== undefined)
+      this.#turns.served(waiter, (tuple) => effects.some((each) => each.tuple === tuple));
+  }
+
   /** Call it when a transaction has committed these effects here. */
   committed(space: SpaceId, place: Place | undefined, effects: readonly Effect[]): void {
-    const waiter = place && this.get(space, ownerOf(place));
-    if (waiter === undefined) return;
-    this.#turns.served(waiter, (tuple) => effects.some((each) => each.tuple === tuple));
-    this.leave(waiter);
+    if (place === undefined) return;
+    this.prepared(space, place, effects);
+    this.leave(this.get(space, ownerOf(place)));
   }
 
   /** For `Asker`. */
