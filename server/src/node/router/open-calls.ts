@@ -125,13 +125,13 @@ export class OpenCalls {
     this.#last = undefined;
   }
 
-  /** Number of waiting calls in each space. */
+  /** Number of waiting reads, takes and transactions in each space. */
   waitingBySpace(): Map<SpaceId, number> {
     const counts = new Map<SpaceId, number>();
     for (let open = this.#first; open !== undefined; open = open.next) {
-      const { call, waitEndMs, listener } = open;
-      if (waitEndMs === noWait || call.query?.template === undefined) continue;
-      if (listener.isInternal) continue;
+      const { call, request, waitEndMs, listener } = open;
+      if (waitEndMs === noWait || call.query === undefined || listener.isInternal) continue;
+      if (call.query.template === undefined && request.kind !== 'commit') continue;
       const { space } = call.query;
       counts.set(space, (counts.get(space) ?? 0) + 1);
     }
