@@ -633,6 +633,7 @@ test.serial(
     t.deepEqual(await page.locator('.thing mark').allTextContents(), ['North']);
     await page.getByRole('link', { name: 'Shared things' }).click();
     const gpus = page.locator('.thing', { hasText: 'gpus,a100,3' });
+    t.is(await gpus.getByRole('heading').textContent(), 'gpus,a100,*,...');
     await gpus.getByRole('row', { name: /large-model.*blocks the others/ }).waitFor();
     const names = await gpus.locator('tbody a').allTextContents();
     t.deepEqual(

@@ -7,6 +7,14 @@ import { Kinds, Records, searchFor } from './kinds.tsx';
 import { Count, deadIn, Loading, some, states, useCall, useRows } from './parts.tsx';
 import { linkTo } from './place.ts';
 
+/** Only the user knows whether a job waits for too long, so "No problems" could be wrong while any job waits. */
+function Calm({ spaces }: Pick<Sample, 'spaces'>): JSX.Element {
+  const [most] = spaces.toSorted((one, other) => other.waiting - one.waiting);
+  if (!most?.waiting) return <span class="fine">No problems</span>;
+  const jobs = some(most.waiting, 'waiting job');
+  return <a href={linkTo('shared', most.name)}>{`${jobs} in ${most.name}`}</a>;
+}
+
 export function Overview({
   sample,
   space,
@@ -66,7 +74,7 @@ export function Overview({
       ))}
       <p class="nodes">
         {nodes.length > 0 && problems.length + stuck.length + dead === 0 && (
-          <span class="fine">No problems</span>
+          <Calm spaces={sample.spaces} />
         )}
         <Nodes nodes={nodes} />
       </p>

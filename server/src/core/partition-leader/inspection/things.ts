@@ -18,6 +18,8 @@ import { boundedSide } from '../wait-queue/lane.ts';
 
 /** The tag of `alternatives` in a Template message, and of `matchers` in a Pattern. */
 const listTag = (1 << 3) | WireType.LENGTH;
+/** The tags of `rest` and `pad` in a Pattern. */
+const [restTag, padTag] = [0x10, 0x18];
 /** An encoded Matcher that accepts every value. */
 const anyMatcher = Uint8Array.of(listTag, 0);
 /** What a field that differs adds to the distance of a tuple. Dissimilar values add up to as much again. */
@@ -51,12 +53,17 @@ export function relaxed(
     const mark = writer.open();
     for (let field = 0; fields.position < fields.end; ) {
       const tag = fields.tag();
-      writer.uint32(tag);
       if (tag === listTag) {
         const [bytes, matcher] = [fields.lengthDelimited(), matchers[field]];
+        writer.byte(listTag);
         writer.lengthDelimited(matcher && isRelaxed(matcher, field) ? anyMatcher : bytes);
         field += 1;
-      } else writer.uint32(fields.uint32());
+      } else fields.uint32();
+    }
+    // With `pad`, a relaxed last field would accept a tuple that lacks it.
+    if (pattern.rest) {
+      writer.byte(pattern.padded.length > 0 ? padTag : restTag);
+      writer.byte(1);
     }
     writer.close(mark);
   }
