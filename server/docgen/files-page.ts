@@ -62,6 +62,7 @@ export const folders: Readonly<Record<string, string>> = {
     'Answers the reads of transactions, and decides their commits.',
   'server/src/core/partition-leader/jobs': 'Settles claims, and wakes waiting jobs.',
   'server/src/core/partition-leader/events': 'Turns the events of named readers into tuples.',
+  'server/src/core/partition-leader/inspection': 'Lists the wait queues for people.',
   'server/src/core/partition-leader/search': 'Finds the tuples that match a template.',
   'server/src/core/partition-leader/splits':
     'Measures the work of a partition, and decides where it splits.',

@@ -31,7 +31,7 @@ Rights apply to whole spaces. To keep tuples from a user, put them in another sp
 
 | right | shows in its space |
 | --- | --- |
-| \`read\` | all tuples with their steps, failures and traces, the history, schedules, and the events of named readers |
+| \`read\` | all tuples with their steps, failures and traces, the history, schedules, wait queues, and the events of named readers |
 | \`take\` | the same, except the history: a user can take any tuple, or release it first. So errors and the sum of an \`increment\` show contents to it, too |
 | \`write\` | no contents. Errors show how full the space is. For a unique key that the user writes, they show whether it has a tuple, and that tuple's id, state and size |
 | \`notify\` | the tuple and the reason of each event that is still kept, and the names and templates of named readers |

@@ -49,7 +49,7 @@ function shows(
   return eventuallyLike(t, list, { count: expected.length, queues: expected });
 }
 
-test('jobs that need different amounts share one queue, which shows the record', async (t) => {
+test('jobs that need different amounts share one queue, which shows the record [16.2]', async (t) => {
   const { space } = await startHouse(t);
   await space.define('gpus', record);
   await space.define('train', { priority: 3 });
@@ -73,7 +73,7 @@ test('jobs that need different amounts share one queue, which shows the record',
   t.is(formatTemplate(queues[0]?.waiters[0]?.template ?? new Uint8Array()), 'gpus,a100,>=8');
 });
 
-test('the nearest tuple is the one with a typing error, in any partition of its tag', async (t) => {
+test('the nearest tuple is the one with a typing error, in any partition of its tag [16.1]', async (t) => {
   const { space, client } = await startHouse(t);
   await splitTag(client, 'jobs', 'gpus');
   const models = Array.from({ length: 40 }, (_, at) => `north${at}`);
@@ -88,7 +88,7 @@ test('the nearest tuple is the one with a typing error, in any partition of its 
   }
 });
 
-test('a waiter in several partitions counts once, and their supply adds up', async (t) => {
+test('a waiter in several partitions counts once, and their supply adds up [16.1]', async (t) => {
   const { space, client, mergeAll } = await startHouse(t);
   await splitTag(client, 'jobs', 'seat');
   await space.writeMany(Array.from({ length: 20 }, (_, at) => ['seat', at]));
@@ -103,7 +103,7 @@ test('a waiter in several partitions counts once, and their supply adds up', asy
   await shows(t, space, expected);
 });
 
-test('a wait keeps its beginning when its partition gets a new leader', async (t) => {
+test('a wait keeps its beginning when its partition gets a new leader [16.2]', async (t) => {
   const { space, client, node } = await startHouse(t);
   await space.define('gpus', { key: 1 });
   await space.writeMany(Array.from({ length: 50 }, (_, at) => ['gpus', `model ${at}`, 0]));
@@ -124,7 +124,7 @@ test('a wait keeps its beginning when its partition gets a new leader', async (t
   t.is(await sinceMs(), before);
 });
 
-test('idle workers are listed only where a job or a transaction waits too', async (t) => {
+test('idle workers are listed only where a job or a transaction waits too [16.1]', async (t) => {
   const { space } = await startHouse(t);
   const stop = new AbortController();
   const { signal } = stop;
@@ -145,7 +145,7 @@ test('idle workers are listed only where a job or a transaction waits too', asyn
   await shows(t, space, [{ names: 'ann' }]);
 });
 
-test('a first waiter that must not be overtaken is shown as blocking the others', async (t) => {
+test('a first waiter that must not be overtaken is shown as blocking the others [16.4]', async (t) => {
   const { space } = await startHouse(t);
   await space.define('gpus', { ...record, overtake: false });
   await space.write(['gpus', 'a100', 2]);
@@ -160,7 +160,7 @@ test('a first waiter that must not be overtaken is shown as blocking the others'
   await eventuallyLike(t, isBlocked, { isBlocked: true });
 });
 
-test('the listed order of a fair definition is the one in which its jobs are served', async (t) => {
+test('the listed order of a fair definition is the one in which its jobs are served [16.2]', async (t) => {
   const { space, changes } = await startHouse(t);
   await space.define('gpus', record);
   await space.define('train', { key: 3, fair: true });
@@ -183,7 +183,7 @@ test('the listed order of a fair definition is the one in which its jobs are ser
   if (changes() === 0) t.is(served.join(), order);
 });
 
-test('a woken job whose worker is gone is marked', async (t) => {
+test('a woken job whose worker is gone is marked [16.5]', async (t) => {
   const { space, sdkClient } = await startHouse(t);
   await space.write(['gpus', 'a100', 0]);
   const other = await sdkClient();
@@ -194,7 +194,7 @@ test('a woken job whose worker is gone is marked', async (t) => {
   await shows(t, space, [{ waiters: [{ isWoken: true }] }]);
 });
 
-test('a job that retries has a wait without a queue, and other jobs have none', async (t) => {
+test('a job that retries has a wait without a queue, and other jobs have none [16.1]', async (t) => {
   const { space } = await startHouse(t);
   space.worker(['watch', m.string], (_, claim) =>
     claim.complete(async (tx) => {
@@ -208,7 +208,7 @@ test('a job that retries has a wait without a queue, and other jobs have none', 
   t.is((await space.waitQueues(undefined, { job: id })).job, undefined);
 });
 
-test('a listing shows nothing of another space, even with the id of its job', async (t) => {
+test('a listing shows nothing of another space, even with the id of its job [10.6]', async (t) => {
   const { space, client } = await startHouse(t);
   borrowers(space, 'train');
   const [job = 0] = await waiting(space, ['train', 'ann', 1]);
@@ -217,7 +217,7 @@ test('a listing shows nothing of another space, even with the id of its job', as
   t.deepEqual(await client.space('default').waitQueues(undefined, { job }), nothing);
 });
 
-test('large jobs are shown by their tag, and large templates are left out', async (t) => {
+test('large jobs are shown by their tag, and large templates are left out [16.1]', async (t) => {
   const { space } = await startHouse(t);
   borrowers(space, 'train');
   borrowers(space, 'long', 'x'.repeat(5_000));

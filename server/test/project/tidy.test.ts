@@ -79,7 +79,7 @@ const folderOrders = {
   'server/src/core/partition':
     'store events tuples sessions jobs grid transactions splits . snapshot',
   'server/src/core/partition-leader':
-    'search wait-queue context sessions tuples events jobs grid waiters transactions splits .',
+    'search wait-queue context sessions tuples events jobs grid waiters inspection transactions splits .',
 };
 
 for (const [root, order] of Object.entries(folderOrders))
