@@ -63,7 +63,7 @@ test('the console and `tuplet job` say that a job waits in a transaction [15.10]
     await claim.complete((tx) => tx.take(['part', m.int]));
   });
   await jobs.read(['pay', 7], { states: ['waiting'], waitMs: 60_000 });
-  const wait = 'a transaction waits until something that it has read changes';
+  const wait = 'a transaction waits for a tuple that matches part,?int';
   t.like((await list({ state: 'waiting' })).shown, [{ wait }]);
   const story = await storyOf(client, jobs, id);
   t.true(typeof story === 'object' && story.text.includes(wait));

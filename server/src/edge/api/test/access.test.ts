@@ -287,7 +287,7 @@ test('an observer sees the load of its spaces, but no tuples', async (t) => {
   };
   const { spaces, waiting } = await seenWith(['observe']);
   t.deepEqual(
-    spaces.map(({ name, ready, waiting: calls }) => [name, ready, calls]),
+    spaces.map(({ name, ready, waitingCalls }) => [name, ready, waitingCalls]),
     [
       ['jobs', 1, 1],
       ['jobs/mail', 1, 1],

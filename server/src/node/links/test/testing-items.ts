@@ -567,7 +567,10 @@ export const answers: Makers<Answer> = {
   },
   'step-due': (prng) => ({
     ...{ kind: 'step-due', space: space(prng), job: claimKey(prng), sinceMs: wide(prng) },
-    wait: { kind: 'wait', name: 'nap', timeoutMs: wide(prng), need: undefined, partitions: [] },
+    wait: {
+      ...{ kind: 'wait', name: 'nap', timeoutMs: wide(prng), need: undefined },
+      ...{ partitions: [], reads: [], kept: [], slots: [] },
+    },
   }),
   moved: (prng) => ({ kind: 'moved', layout: wide(prng) }),
   definitions: (prng) => ({ kind: 'definitions', definitions: several(prng, 0, definition) }),

@@ -13,7 +13,7 @@ class WaitQueueTest extends ServerTestBase {
     var paid = Template.of("paid", "north");
     space.write(Tuple.of("paid", "North"));
     space.write(Tuple.of("order", 1));
-    try (var worker = space.worker(order, (job, claim) -> claim.waitFor("payment", paid))) {
+    try (var worker = space.worker(order, claim -> List.of(claim.waitFor("payment", paid)))) {
       until(() -> !space.waitQueues(paid, 1).queues().isEmpty());
     }
     var queue = space.waitQueues(Template.of(Tuple.class), 20).queues().get(0);
