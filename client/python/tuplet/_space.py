@@ -26,7 +26,6 @@ from ._values import (
     plain_tuple,
     search_of,
     seconds_of,
-    states_of,
     template_of,
     tuple_of,
 )

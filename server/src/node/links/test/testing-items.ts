@@ -568,7 +568,7 @@ export const answers: Makers<Answer> = {
   'step-due': (prng) => ({
     ...{ kind: 'step-due', space: space(prng), job: claimKey(prng), sinceMs: wide(prng) },
     wait: {
-      ...{ kind: 'wait', name: 'nap', timeoutMs: wide(prng), need: undefined },
+      ...{ kind: 'wait', name: 'nap', timeoutMs: prng.uint32(), need: undefined },
       ...{ partitions: [], reads: [], kept: [], slots: [] },
     },
   }),

@@ -56,7 +56,7 @@ public final class Jobs {
 
   /**
    * Retries matches that are dead or awaiting a retry, or only those in these states. Returns their
-   * number. With {@code WAITING}, jobs run again, so that a new handler can wait for something else.
+   * number. With {@code WAITING}, jobs run again, so a new handler can wait for something else.
    */
   public long redrive(Template<?> template, State... states) {
     var request = ChangeJobsRequest.newBuilder().addAllStates(Space.encode(states));
