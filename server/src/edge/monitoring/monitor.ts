@@ -42,6 +42,7 @@ import { measureProcess, processInfo } from './process-metrics.ts';
 import { checksText, Readiness } from './readiness.ts';
 import { SlowCalls } from './slow-calls.ts';
 import { loadsOf, type SpaceSources, SpaceTotals, spaceMetrics } from './space-metrics.ts';
+import { WantedTags } from './wanted-tags.ts';
 
 /** How often a node checks its alarms, in ms. */
 const alarmPollMs = 1_000;
@@ -108,6 +109,7 @@ export class Monitor {
   readonly #calls = new CallLatencies();
   #port: OperatorPort | undefined;
   #node: ServingNode | undefined;
+  readonly #wantedTags = new WantedTags();
   #totals: SpaceTotals | undefined;
   /** The metrics of the node, without those of spaces. */
   #metrics: readonly Metric[] = [];
@@ -401,7 +403,11 @@ export class Monitor {
         // Diagnostics leave these out, because a tag is a field of tuples.
         const tags =
           this.#node && this.#options.showsTags ? partitionTags(spaceSources(this.#node)) : [];
-        const ofTags = partitionTagMetrics(tags).map(collect);
+        const { host } = this.#node ?? {};
+        const wanted = host
+          ? this.#wantedTags.metrics(host.map.cluster, host.partitions(), this.#options.showsTags)
+          : [];
+        const ofTags = [...partitionTagMetrics(tags), ...wanted].map(collect);
         return { status: 200, metrics: [...ofProcess, ...this.#collect(), ...ofTags] };
       }
       default:

@@ -7,6 +7,14 @@ import { Kinds, Records, searchFor } from './kinds.tsx';
 import { Count, deadIn, Loading, some, states, useCall, useRows } from './parts.tsx';
 import { linkTo } from './place.ts';
 
+/** Only the user knows whether a job waits for too long, so "No problems" could be wrong while any job waits. */
+function Calm({ spaces }: Pick<Sample, 'spaces'>): JSX.Element {
+  const [most] = spaces.toSorted((one, other) => other.waiting - one.waiting);
+  if (!most?.waiting) return <span class="fine">No problems</span>;
+  const jobs = some(most.waiting, 'waiting job');
+  return <a href={linkTo('shared', most.name)}>{`${jobs} in ${most.name}`}</a>;
+}
+
 export function Overview({
   sample,
   space,
@@ -30,12 +38,14 @@ export function Overview({
               <p>{fix}</p>
             </li>
           ))}
-          {stuck.map(({ space: name, tag, id, message, fix }) => (
-            <li key={`${name} ${tag}`} class="stuck">
+          {stuck.map(({ space: name, tag, id, message, fix, wanted }) => (
+            <li key={`${name} ${wanted ?? tag}`} class="stuck">
               <strong>{message}</strong>
               <p>
                 {fix}{' '}
-                {id === undefined ? (
+                {wanted !== undefined ? (
+                  <a href={linkTo('shared', name, { template: wanted })}>Show the queue</a>
+                ) : id === undefined ? (
                   <a href={linkTo('tuples', name, { q: searchFor(tag), state: 'ready' })}>
                     Show the jobs
                   </a>
@@ -64,7 +74,7 @@ export function Overview({
       ))}
       <p class="nodes">
         {nodes.length > 0 && problems.length + stuck.length + dead === 0 && (
-          <span class="fine">No problems</span>
+          <Calm spaces={sample.spaces} />
         )}
         <Nodes nodes={nodes} />
       </p>

@@ -118,6 +118,7 @@ const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
   ],
   [['take'], { kind: 'deleteSchedule', value: { space, name: 'sales' } }],
   [['notify', 'take', 'write'], { kind: 'createReader', value: { space, name: 'billing' } }],
+  [['read'], { kind: 'listWaitQueues', value: { space } }],
   [['notify'], { kind: 'listReaders', value: { space } }],
   [['notify', 'take'], { kind: 'removeReader', value: { space, name: 'billing' } }],
   ['user', { kind: 'openSession', value: {} }],
@@ -286,7 +287,7 @@ test('an observer sees the load of its spaces, but no tuples', async (t) => {
   };
   const { spaces, waiting } = await seenWith(['observe']);
   t.deepEqual(
-    spaces.map(({ name, ready, waiting: calls }) => [name, ready, calls]),
+    spaces.map(({ name, ready, waitingCalls }) => [name, ready, waitingCalls]),
     [
       ['jobs', 1, 1],
       ['jobs/mail', 1, 1],
