@@ -54,12 +54,15 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition-leader':
     'What only the leader of a partition decides: which waiting call gets a tuple, and what is logged.',
   'server/src/core/partition-leader/context':
-    'What all parts of a leader share: locks, limits and ports.',
+    'What all parts of a leader share: open reads, limits and ports.',
   'server/src/core/partition-leader/sessions': 'Opens, renews and ends sessions.',
   'server/src/core/partition-leader/tuples': 'Decides writes, reads and takes.',
   'server/src/core/partition-leader/grid': 'Decides definitions.',
   'server/src/core/partition-leader/transactions':
     'Answers the reads of transactions, and decides their commits.',
+  'server/src/core/partition-leader/wait-queue':
+    'Decides which waiter gets a tuple, reserves it, and parks calls.',
+  'server/src/core/partition-leader/waiters': 'Lets transactions and jobs wait, and wakes them.',
   'server/src/core/partition-leader/jobs': 'Settles claims, and wakes waiting jobs.',
   'server/src/core/partition-leader/events': 'Turns the events of named readers into tuples.',
   'server/src/core/partition-leader/inspection': 'Lists the wait queues for people.',

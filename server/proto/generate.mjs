@@ -443,6 +443,10 @@ function read${name}Field(reader: Reader, tag: number): ${name} {
     );
     const choices = oneofsOf(message).map((oneof) => new Choice(oneof));
     const all = byNumber([...fields.map((field) => new Field(field)), ...choices]);
+    // Members are written in this order, and a reader rejects a number that is lower than the last.
+    const ids = all.flatMap((member) => (member.fields ?? [member.source]).map(({ id }) => id));
+    if (ids.some((id, at) => id < ids[at - 1]))
+      throw new Error(`${name}: no other field may be numbered between those of a oneof`);
     const kind = this.kinds.get(message);
     const flat = all.find((member) => member.isFlat);
     const properties = all

@@ -30,7 +30,7 @@ const newSeed = `--seed ${Math.floor(Date.now() / 1_000)}`;
 
 /** The quick files of the contract. They run on three nodes that split and merge; in the suite `long`, all files do. */
 const churned =
-  'server/dist/test/contract/{batches,errors,extremes,notify,pages,sdk,steps,templates,traces,values}.test.js';
+  'server/dist/test/contract/{batches,errors,extremes,notify,pages,sdk,steps,templates,traces,values,wait-queue}.test.js';
 /** Clusters that change all the time need much CPU, and a starved one loses its links. */
 const churnedPages = 'TEST_SETUP=churning ava --concurrency 1';
 
@@ -56,6 +56,7 @@ export const suites = {
       ava('client/dist/src', 'server/dist/test/{sdk,pairs}'),
       `TEST_SETUP=three-nodes ${ava('server/dist/test/{contract,layout}')} '!${churned}'`,
       `TEST_SETUP=churning ava '${churned}'`,
+      'TEST_SETUP=one-partition ava server/dist/test/contract/wait-queue.test.js',
     ],
   },
   queries: {

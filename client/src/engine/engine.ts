@@ -2,7 +2,7 @@
 import { limits } from '@tuplet/proto';
 import { errorFor, type TupletError } from '../error.ts';
 import type { Cancel, EngineClock, EngineEnvironment } from './environment.ts';
-import { Lane, type LaneHost, openPerLaneMax } from './lane.ts';
+import { type LaneHost, OperationLane, openPerLaneMax } from './lane.ts';
 import { lateMs, suspectMs } from './link.ts';
 import { Links } from './links.ts';
 import { envelopeBytesMax, type Operation } from './operation.ts';
@@ -64,7 +64,13 @@ export class Engine {
    * so that waiting takes can neither delay
    * a write nor hold back its low watermark.
    */
-  readonly #lanes: readonly [sessions: Lane, reads: Lane, changes: Lane, waits: Lane, takes: Lane];
+  readonly #lanes: readonly [
+    sessions: OperationLane,
+    reads: OperationLane,
+    changes: OperationLane,
+    waits: OperationLane,
+    takes: OperationLane,
+  ];
   readonly #queued = { count: 0, bytes: 0 };
   readonly #queuedMax: number;
   #state: 'open' | Closing | 'closed' = 'open';
@@ -102,7 +108,13 @@ export class Engine {
       evict: (operations, cause) => outcomes.evict(operations, cause),
       reject: (lane, error) => this.#reject(lane, error),
     };
-    this.#lanes = [new Lane(host), new Lane(host), new Lane(host), new Lane(host), new Lane(host)];
+    this.#lanes = [
+      new OperationLane(host),
+      new OperationLane(host),
+      new OperationLane(host),
+      new OperationLane(host),
+      new OperationLane(host),
+    ];
   }
 
   /** Number of the program's operations that have not ended, including those with unconfirmed receipts. */
@@ -178,7 +190,7 @@ export class Engine {
     this.#outcomes.begin(operation, pauseMs);
   }
 
-  #laneFor({ space, needsIdentity, waitMs }: Operation): Lane {
+  #laneFor({ space, needsIdentity, waitMs }: Operation): OperationLane {
     const [sessions, reads, changes, waits, takes] = this.#lanes;
     if (space === undefined) return sessions;
     if (needsIdentity) return waitMs > 0 ? takes : changes;
@@ -226,7 +238,7 @@ export class Engine {
     this.#wakeAt(this.#links.flush(nowMs));
   };
 
-  #send(lane: Lane, nowMs: number): void {
+  #send(lane: OperationLane, nowMs: number): void {
     for (let operation = lane.next(); operation !== undefined; operation = lane.next()) {
       const { requestId, mayHaveActed, sentMs, lastError } = operation;
       if (requestId !== undefined && mayHaveActed && nowMs - sentMs > sessionlessRepeatMs)
@@ -251,7 +263,7 @@ export class Engine {
     this.#wake();
   }
 
-  #reject(lane: Lane, error: TupletError): void {
+  #reject(lane: OperationLane, error: TupletError): void {
     for (const operation of lane.operations.values())
       if (operation.stage === 'queued') this.#outcomes.giveUp(operation, error);
   }

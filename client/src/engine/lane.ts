@@ -25,10 +25,10 @@ export interface LaneHost extends SessionHost {
   /** The operations that no lane has opened yet, and their size. */
   readonly queued: { count: number; bytes: number };
   /** Fails the operations of this lane that wait to be sent. */
-  reject(lane: Lane, error: TupletError): void;
+  reject(lane: OperationLane, error: TupletError): void;
 }
 
-export class Lane {
+export class OperationLane {
   /** Those that have not ended, by number. */
   readonly operations: NumberMap<Operation> = new NumberMap();
   /** The last OpenSession, unless it has succeeded. */

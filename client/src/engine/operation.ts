@@ -11,7 +11,7 @@ import {
 } from '@tuplet/proto/contract';
 import type { TupletError } from '../error.ts';
 import type { Cancel } from './environment.ts';
-import type { Lane } from './lane.ts';
+import type { OperationLane } from './lane.ts';
 import type { Link } from './link.ts';
 import type { Session } from './session.ts';
 
@@ -122,7 +122,7 @@ export abstract class Operation<Name extends CallName = CallName> {
 
   // Only the engine changes the following fields.
   stage: Stage = 'paused';
-  lane: Lane | undefined;
+  lane: OperationLane | undefined;
   /** Its position among the operations of its lane. */
   number = 0;
   /** Whether it counts towards the limit of its lane. A change then has its identity. */

@@ -6,7 +6,7 @@ import { decodePlace, encodePlace } from '../../src/edge/api/check-codec.ts';
 import type { Place } from '../../src/schema/gen/log.ts';
 import { methods } from '../gateway/client.ts';
 import { type House, jobs, shareNodes, startHouse } from './house.ts';
-import { Barrier, numbers, Shop, seats, type Thing, wayNamed } from './ways-to-wait.ts';
+import { Barrier, Market, numbers, seats, type Thing, wayNamed } from './ways-to-wait.ts';
 
 shareNodes();
 
@@ -40,24 +40,24 @@ const resources: Record<Thing, Resource> = {
   },
 };
 
-function untilWaiting(shop: Shop, tag: string, count: number): Promise<void> {
-  const waiting = () => shop.finish(shop.space.count([tag, m.rest], { states: ['waiting'] }));
-  return shop.until(`${count} jobs wait`, async () => (await waiting()) === count);
+function untilWaiting(market: Market, tag: string, count: number): Promise<void> {
+  const waiting = () => market.finish(market.space.count([tag, m.rest], { states: ['waiting'] }));
+  return market.until(`${count} jobs wait`, async () => (await waiting()) === count);
 }
 
 /** Four small trainings run when a large one comes. Then one ends whenever one comes. Returns how many start before it. */
 async function startsBeforeLarge(
-  shop: Shop,
+  market: Market,
   resource: Resource,
   overtake: boolean,
 ): Promise<number> {
-  const { space } = shop;
+  const { space } = market;
   const [large, smallCount] = [4, 300];
   const started: number[] = [];
   const running: Barrier[] = [];
   let runs = 0;
-  await shop.finish(resource.create(space, 'gpu', overtake));
-  await shop.finish(space.transact((tx) => resource.add(tx, 'gpu', 8)));
+  await market.finish(resource.create(space, 'gpu', overtake));
+  await market.finish(space.transact((tx) => resource.add(tx, 'gpu', 8)));
   const worker = space.worker(
     ['training', m.int, m.int],
     async ([, id, gpus], claim) => {
@@ -73,45 +73,45 @@ async function startsBeforeLarge(
   );
   const all = numbers(large + 1 + smallCount);
   for (const id of all) {
-    await shop.finish(space.write(['training', id, id === large ? 8 : 1]));
-    await shop.until(`training ${id} has asked`, () => runs > id);
+    await market.finish(space.write(['training', id, id === large ? 8 : 1]));
+    await market.until(`training ${id} has asked`, () => runs > id);
     if (id < large || (overtake && id > large))
-      await shop.until(`training ${id} runs`, () => started.includes(id));
-    else if (id === large) await untilWaiting(shop, 'training', 1);
+      await market.until(`training ${id} runs`, () => started.includes(id));
+    else if (id === large) await untilWaiting(market, 'training', 1);
     if (id > large) running.shift()?.open();
   }
-  await shop.until('all trainings have ended', async () => {
+  await market.until('all trainings have ended', async () => {
     for (const end of running.splice(0)) end.open();
-    return (await shop.finish(space.count(['training', m.rest]))) === 0;
+    return (await market.finish(space.count(['training', m.rest]))) === 0;
   });
-  await shop.finish(worker.close());
+  await market.finish(worker.close());
   return started.indexOf(large) - large;
 }
 
 for (const [thing, resource] of Object.entries(resources)) {
   test(`${thing}: with overtake: false, a job gets all 8 GPUs although 300 small ones keep coming [16.4]`, (t) =>
-    Shop.run(t, take, {}, async (shop) => {
-      t.is(await startsBeforeLarge(shop, resource, false), 0);
-      t.is(await resource.free(shop.space, 'gpu'), 8);
+    Market.run(t, take, {}, async (market) => {
+      t.is(await startsBeforeLarge(market, resource, false), 0);
+      t.is(await resource.free(market.space, 'gpu'), 8);
     }));
 
   test(`${thing}: by default, 300 small jobs pass one that needs all 8 GPUs [16.4]`, (t) =>
-    Shop.run(t, take, {}, async (shop) => {
-      t.is(await startsBeforeLarge(shop, resource, true), 300);
-      t.is(await resource.free(shop.space, 'gpu'), 8);
+    Market.run(t, take, {}, async (market) => {
+      t.is(await startsBeforeLarge(market, resource, true), 300);
+      t.is(await resource.free(market.space, 'gpu'), 8);
     }));
 
   for (const partitions of [1, 16])
     test(`${thing}: jobs that ask for two strict things in opposite orders all finish, in ${partitions} partitions [16.4]`, (t) =>
-      Shop.run(
+      Market.run(
         t,
         take,
         { house: { partitions, needsOneNode: 'a cluster adds nothing' } },
-        async (shop) => {
-          const { space } = shop;
+        async (market) => {
+          const { space } = market;
           const tags = ['gpu', 'disk'];
           const done: number[] = [];
-          for (const tag of tags) await shop.finish(resource.create(space, tag, false));
+          for (const tag of tags) await market.finish(resource.create(space, tag, false));
           space.worker(
             ['training', m.int],
             async ([, id], claim) => {
@@ -125,36 +125,36 @@ for (const [thing, resource] of Object.entries(resources)) {
             },
             { concurrency: 8 },
           );
-          await shop.finish(space.writeMany(numbers(30).map((id) => ['training', id])));
-          await untilWaiting(shop, 'training', 30);
+          await market.finish(space.writeMany(numbers(30).map((id) => ['training', id])));
+          await untilWaiting(market, 'training', 30);
           for (const tag of tags) {
-            await shop.finish(space.transact((tx) => resource.add(tx, tag, 3)));
-            await shop.settle();
+            await market.finish(space.transact((tx) => resource.add(tx, tag, 3)));
+            await market.settle();
           }
           for (const id of numbers(30))
-            await shop.until(`${id + 1} are done`, () => done.length > id);
+            await market.until(`${id + 1} are done`, () => done.length > id);
           t.deepEqual(await Promise.all(tags.map((tag) => resource.free(space, tag))), [3, 3]);
         },
       ));
 }
 
-async function writeCrowd(shop: Shop, tag: string): Promise<void> {
+async function writeCrowd(market: Market, tag: string): Promise<void> {
   for (let first = 0; first < crowd; first += 1_000)
-    await shop.finish(shop.space.writeMany(numbers(1_000).map((at) => [tag, first + at])));
+    await market.finish(market.space.writeMany(numbers(1_000).map((at) => [tag, first + at])));
 }
 
-/** For work that needs no timer, and takes longer than `Shop.until` is patient. */
-async function whileClockStands(shop: Shop, isOver: () => boolean): Promise<void> {
-  while (!isOver()) await shop.advance(0);
+/** For work that needs no timer, and takes longer than `Market.until` is patient. */
+async function whileClockStands(market: Market, isOver: () => boolean): Promise<void> {
+  while (!isOver()) await market.advance(0);
 }
 
 const oneNode = { house: { needsOneNode: 'its clock must stand still' } };
 
 test(`a gate that opens lets ${crowd} readers through side by side, and without a timer [16.3]`, (t) =>
-  Shop.run(t, take, oneNode, async (shop) => {
-    const { space } = shop;
+  Market.run(t, take, oneNode, async (market) => {
+    const { space } = market;
     const counts = { runs: 0, passed: 0, atOnce: 0, atOnceMax: 0 };
-    await writeCrowd(shop, 'visitor');
+    await writeCrowd(market, 'visitor');
     space.worker(
       ['visitor', m.int],
       async (_, claim) => {
@@ -169,17 +169,17 @@ test(`a gate that opens lets ${crowd} readers through side by side, and without 
       },
       { concurrency: 256 },
     );
-    await whileClockStands(shop, () => counts.runs === crowd);
-    await untilWaiting(shop, 'visitor', crowd);
+    await whileClockStands(market, () => counts.runs === crowd);
+    await untilWaiting(market, 'visitor', crowd);
     await space.write(['gate', 'open']);
-    await whileClockStands(shop, () => counts.passed === crowd);
+    await whileClockStands(market, () => counts.passed === crowd);
     t.is(counts.runs, 2 * crowd);
     t.true(counts.atOnceMax > 64, `only ${counts.atOnceMax} readers passed at a time`);
   }));
 
 test(`${crowd} jobs without a worker delay a later waiter for about a second, and keep their places [16.5]`, (t) =>
-  Shop.run(t, take, oneNode, async (shop) => {
-    const { space } = shop;
+  Market.run(t, take, oneNode, async (market) => {
+    const { space } = market;
     const served: number[] = [];
     let runs = 0;
     const startWorker = () =>
@@ -192,25 +192,25 @@ test(`${crowd} jobs without a worker delay a later waiter for about a second, an
         },
         { concurrency: 64 },
       );
-    await writeCrowd(shop, 'visitor');
+    await writeCrowd(market, 'visitor');
     const worker = startWorker();
-    await whileClockStands(shop, () => runs === crowd);
-    await untilWaiting(shop, 'visitor', crowd);
-    await shop.finish(worker.close());
-    await shop.advance(20);
-    await shop.joinAll(['later', 'next', 'last']);
+    await whileClockStands(market, () => runs === crowd);
+    await untilWaiting(market, 'visitor', crowd);
+    await market.finish(worker.close());
+    await market.advance(20);
+    await market.joinAll(['later', 'next', 'last']);
     for (const [at, delayMsMax] of [1_500, 100].entries()) {
-      const beganMs = shop.elapsedMs;
-      await shop.supply();
-      await shop.untilServed(at + 1);
-      t.true(shop.elapsedMs - beganMs < delayMsMax, `it took ${shop.elapsedMs - beganMs} ms`);
+      const beganMs = market.elapsedMs;
+      await market.supply();
+      await market.untilServed(at + 1);
+      t.true(market.elapsedMs - beganMs < delayMsMax, `it took ${market.elapsedMs - beganMs} ms`);
     }
     startWorker();
-    await untilWaiting(shop, 'visitor', crowd);
-    await shop.settle();
-    await shop.supply();
-    await shop.until('a job is served', () => served.length > 0);
-    t.deepEqual([served, shop.served], [[0], ['later', 'next']]);
+    await untilWaiting(market, 'visitor', crowd);
+    await market.settle();
+    await market.supply();
+    await market.until('a job is served', () => served.length > 0);
+    t.deepEqual([served, market.served], [[0], ['later', 'next']]);
   }));
 
 test('waiting jobs keep their order through a restart, ahead of new calls [16.2]', async (t) => {
@@ -244,8 +244,8 @@ test('waiting jobs keep their order through a restart, ahead of new calls [16.2]
 });
 
 test('a transaction takes the tuples of an ordered key one after the other [15.2]', (t) =>
-  Shop.run(t, take, { supply: { ordered: true } }, async (shop) => {
-    const { space } = shop;
+  Market.run(t, take, { supply: { ordered: true } }, async (market) => {
+    const { space } = market;
     const ofKey = (key: number) => ['seat', key, m.int] as const;
     const labelsOf = async (body: (tx: Transaction) => Promise<(readonly unknown[])[]>) =>
       (await space.transact(body)).map(([, , label]) => label);
@@ -253,7 +253,7 @@ test('a transaction takes the tuples of an ordered key one after the other [15.2
     await space.writeMany([0, 1].map((key) => ['seat', key, 1]));
     const twice = labelsOf(async (tx) => [await tx.take(ofKey(0)), await tx.take(ofKey(0))]);
     const many = labelsOf((tx) => tx.takeMany(ofKey(1), { min: 2, limit: 2 }));
-    await shop.settle();
+    await market.settle();
     await space.writeMany([0, 1, 2].flatMap((key) => [2, 3, 4].map((at) => ['seat', key, at])));
     const drained = labelsOf(async (tx) => {
       const all = [];
@@ -261,7 +261,7 @@ test('a transaction takes the tuples of an ordered key one after the other [15.2
         all.push(next);
       return all;
     });
-    t.deepEqual(await shop.finish(Promise.all([twice, many, drained])), [
+    t.deepEqual(await market.finish(Promise.all([twice, many, drained])), [
       [1, 2],
       [1, 2],
       [2, 3, 4],
@@ -285,35 +285,35 @@ function bareWait({ bare }: House, space: string, place: Uint8Array): Promise<un
   return bare.call(methods.commit, request).catch(() => undefined);
 }
 
-test('a place that is used in another space does not disturb its waiter', (t) =>
-  Shop.run(t, take, onePartition, async (shop) => {
-    const { house } = shop;
+test('a place that is used in another space does not disturb its waiter [16.2]', (t) =>
+  Market.run(t, take, onePartition, async (market) => {
+    const { house } = market;
     await house.client.admin.createSpace('other');
     const { place } = await bareTake(house, jobs);
     const woken: string[] = [];
     void bareWait(house, jobs, place).then(() => woken.push('owner'));
-    await shop.advance(20);
-    await shop.join('later');
+    await market.advance(20);
+    await market.join('later');
     void bareWait(house, 'other', place);
-    await shop.advance(20);
+    await market.advance(20);
     t.deepEqual(woken, []);
 
-    await shop.supply();
-    await shop.until('the owner is woken', () => woken.length > 0);
+    await market.supply();
+    await market.until('the owner is woken', () => woken.length > 0);
     t.deepEqual((await bareTake(house, 'other', place)).found, []);
     await house.bare.call(methods.commit, { space: 'other', transaction: { id: 1, place } });
-    await shop.advance(20);
-    t.deepEqual(shop.served, []);
+    await market.advance(20);
+    t.deepEqual(market.served, []);
     t.is((await bareTake(house, jobs, place)).found.length, 1);
   }));
 
-test('a made-up place is rejected, or at worst delays the waiters of its own space', (t) =>
-  Shop.run(t, take, onePartition, async (shop) => {
-    const { house } = shop;
+test('a made-up place is rejected, or at worst delays the waiters of its own space [16.2]', (t) =>
+  Market.run(t, take, onePartition, async (market) => {
+    const { house } = market;
     const real = present(decodePlace((await bareTake(house, jobs)).place, ''), 'it must wait');
-    await shop.join('job', { way: wayNamed('tx.take in a job') });
-    await shop.join('call');
-    const job = await shop.space.read(['order', 'job', m.rest], { states: ['waiting'] });
+    await market.join('job', { way: wayNamed('tx.take in a job') });
+    await market.join('call');
+    const job = await market.space.read(['order', 'job', m.rest], { states: ['waiting'] });
     const { need } = real;
     const amount = { field: 2, delta: -1, earlier: 0 };
     const forgeries: readonly Partial<Place>[] = [
@@ -349,6 +349,6 @@ test('a made-up place is rejected, or at worst delays the waiters of its own spa
       await house.bare.call(methods.commit, commit).catch(() => undefined);
       void bareWait(house, jobs, place);
     }
-    await shop.advance(6_000);
-    t.deepEqual(await shop.deliverFor('job', 'call'), ['job', 'call']);
+    await market.advance(6_000);
+    t.deepEqual(await market.deliverFor('job', 'call'), ['job', 'call']);
   }));

@@ -189,7 +189,7 @@ for (const program of programs) {
     });
 
   for (const isSoldOut of [false, true])
-    test(`${program.name}: with 16 handlers on one item that is ${isSoldOut ? 'restocked' : 'in stock'}, an order runs at most 2.2 times`, async (t) => {
+    test(`${program.name}: with 16 handlers on one item that is ${isSoldOut ? 'restocked' : 'in stock'}, an order runs at most 2.2 times [16.3]`, async (t) => {
       const house = await startHouse(t, ownNode);
       const space = await openShop(house, program, 'shop');
       const count = crowd / 2;

@@ -1,4 +1,4 @@
-/** Every way to wait for a scarce thing, and a shop in which tests let named waiters compete in any of them. */
+/** Every way to wait for a scarce thing, and a market in which tests let named waiters compete in any of them. */
 import { setTimeout as pause } from 'node:timers/promises';
 import {
   type Claim,
@@ -148,7 +148,7 @@ export function wayNamed(name: string): Way {
 }
 
 export interface WaiterOptions {
-  /** Default: the way of the shop. */
+  /** Default: the way of the market. */
   readonly way?: Way;
   readonly amount?: number;
   readonly waitMs?: number;
@@ -190,7 +190,7 @@ export interface Waiter extends WaiterOptions {
   end?: 'served' | 'timed out' | 'cancelled';
 }
 
-export interface ShopOptions {
+export interface MarketOptions {
   /** More options for the definitions of the thing and of the jobs. */
   readonly supply?: Definition;
   readonly jobs?: Definition;
@@ -204,7 +204,7 @@ const patienceMs = 20_000;
 /** Semantics 16: after a change of leader, waiters need this long to be back in their places, in ms. */
 const returnMs = 1_000;
 
-export class Shop {
+export class Market {
   readonly house: House;
   readonly space: Space;
   readonly way: Way;
@@ -223,26 +223,26 @@ export class Shop {
     this.way = way;
   }
 
-  /** Runs a test in an empty shop. On a churning cluster, only `reshape` begins splits and merges meanwhile. */
+  /** Runs a test in an empty market. On a churning cluster, only `reshape` begins splits and merges meanwhile. */
   static async run(
     t: ExecutionContext,
     way: Way,
-    options: ShopOptions,
-    body: (shop: Shop) => Promise<void>,
+    options: MarketOptions,
+    body: (market: Market) => Promise<void>,
   ): Promise<void> {
-    const shop = new Shop(await startHouse(t, options.house), way);
-    const { space, server } = shop.house;
+    const market = new Market(await startHouse(t, options.house), way);
+    const { space, server } = market.house;
     const run = async (): Promise<void> => {
-      await shop.until('the last change has ended', () => !shop.house.isChanging());
+      await market.until('the last change has ended', () => !market.house.isChanging());
       const isPool = way.thing === 'pool';
-      await shop.finish(
+      await market.finish(
         space.define(isPool ? 'seat' : 'stock', { key: 1, unique: !isPool, ...options.supply }),
       );
-      await shop.finish(space.define('order', { key: 2, ...options.jobs }));
-      if (!isPool) await shop.finish(space.put(['stock', 'tea', 0]));
-      await shop.finish(space.takeIfExists(seats));
-      await body(shop).finally(() => shop.#close());
-      t.deepEqual(shop.#errors, []);
+      await market.finish(space.define('order', { key: 2, ...options.jobs }));
+      if (!isPool) await market.finish(space.put(['stock', 'tea', 0]));
+      await market.finish(space.takeIfExists(seats));
+      await body(market).finally(() => market.#close());
+      t.deepEqual(market.#errors, []);
     };
     await (server.withoutChurn?.(run) ?? run());
   }

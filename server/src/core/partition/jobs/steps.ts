@@ -19,7 +19,7 @@ const undoBytesMin = 128 * 1_024;
  */
 const stepBytes = 256;
 /** Counts for each tuple that a wait has taken: its tag and length in an answer. */
-export const takenTupleBytes = 5;
+const takenTupleBytes = 5;
 /** The same for a need, besides its template. */
 const needBytes = 64;
 

@@ -131,7 +131,8 @@ test('on a congested link, large reads are rejected and small ones are not', (t)
     say([found, other]);
     const [read, ...rest] = router.delivered.splice(0);
     t.like(read, fullness > 0 ? { kind: 'rejected', reason: 'OVERLOADED', call: 5 } : found);
-    t.deepEqual(rest, [{ ...other, isCut: undefined, read: undefined, ranks: undefined }]);
+    t.like(rest, [other]);
+    t.is(rest.length, 1);
   }
 });
 

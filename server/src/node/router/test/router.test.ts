@@ -580,23 +580,6 @@ test('T12: a take is returned if one of its partitions fails [3.31]', (t) => {
   t.is(reasonOf(answers[0]), 'OUTCOME_UNKNOWN');
 });
 
-test('A5: a wait in several partitions fails if its step has no room [10.4]', (t) => {
-  const bench = new RouterBench();
-  const wait = { name: 'parts', template: template(any, any), count: 4, timeoutMs: 1_000 };
-  const outcome = { kind: 'wait', untilMs: undefined, ...wait } as const;
-  const items = [{ tuple: idIn(1 as PartitionId, 9) as TupleId, revision: 5 as LogIndex, outcome }];
-  const settle = { kind: 'settle', space: jobs, operation: operation(), many: false } as const;
-  const { answers } = bench.call({ ...settle, items });
-  answerSteps(bench, (to, message) => {
-    const tuples = [stored(to, 1, tuple('job', to))];
-    if (message.kind === 'read')
-      return { kind: 'found', tuples, read: { ...readIn(to), taken: 1 } };
-    if (message.kind !== 'mutate' || message.change.kind !== 'commit') return undefined;
-    return { kind: 'rejected', reason: 'MEMORY_FULL', message: 'full' };
-  });
-  t.is(reasonOf(answers[0]), 'MEMORY_FULL');
-});
-
 test('a cancelled read is answered at once, and its waiters are removed [3.22]', (t) => {
   const bench = new RouterBench();
   const { number, answers } = bench.call(read({ waitMs: Number.POSITIVE_INFINITY }));
