@@ -10,6 +10,7 @@ import type { TransactOptions } from './transaction.ts';
 
 /** The random part of an id decides between transactions that begin in the same millisecond. */
 const idsPerMs = 1_024;
+let lastId = 0;
 
 /** How a transaction commits and waits. Those of a claim also end it, or store its step. */
 export interface Committer {
@@ -43,7 +44,7 @@ export async function transact(
   committer: Committer = committerOf(calls),
 ): Promise<unknown> {
   if (typeof body !== 'function') rejectOption('the transaction', body, 'a function');
-  const id = Date.now() * idsPerMs + Math.floor(Math.random() * idsPerMs);
+  const id = nextId();
   const time = new TimeLimits(options);
   const shared = { calls, time, committer };
   let { place } = committer;
@@ -80,6 +81,14 @@ export async function incrementInTurn<Result>(
   const body = (run: TransactionRun): unknown => run.changes.push(increment);
   await transact(calls, body, options, { commit, firstChange: 0 });
   return result;
+}
+
+/** Those of one process rise within a millisecond, so that its transactions keep their order. */
+function nextId(): number {
+  const nowMs = Date.now();
+  const isSameMs = Math.floor(lastId / idsPerMs) === nowMs;
+  lastId = isSameMs ? lastId + 1 : nowMs * idsPerMs + Math.floor((Math.random() * idsPerMs) / 2);
+  return lastId;
 }
 
 function committerOf(calls: SpaceCalls): Committer {

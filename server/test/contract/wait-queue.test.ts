@@ -35,10 +35,11 @@ interface Situation extends MarketOptions {
 }
 
 /** Other ways that compete for the same thing. `large` can ask for any amount. */
-function rivalsOf({ thing, retries }: Way): Record<'call' | 'job' | 'large', Way> {
-  const [call = '', job = '', large = call] = retries
-    ? ['tx.retry', 'tx.retry in a job']
-    : thing === 'pool'
+function rivalsOf(way: Way): Record<'call' | 'job' | 'large', Way> {
+  // The client's clock gives a call that retries its age, and here it differs from that of the nodes.
+  const [call = '', job = '', large = call] = way.retries
+    ? [way.name, 'tx.retry in a job']
+    : way.thing === 'pool'
       ? ['take', 'tx.take in a job', 'takeMany']
       : ['increment', 'tx.read with put in a job'];
   return { call: wayNamed(call), job: wayNamed(job), large: wayNamed(large) };
@@ -115,7 +116,7 @@ const situations: readonly Situation[] = [
     except: ['a single node has no failover'],
     async run(t, market) {
       const { call, job } = rivalsOf(market.way);
-      await market.join('job', { way: job });
+      await market.join('job', { way: market.way.retries ? call : job });
       await market.join('second');
       await market.join('call', { way: call });
       await market.join('last');

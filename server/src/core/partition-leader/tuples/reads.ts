@@ -30,7 +30,8 @@ class WaitingRead extends WaitingCall {
   woken: StoredTuple | undefined = undefined;
   /** A match that came while older ones could exist. The read gets it if its search finds none. */
   fallback: StoredTuple | undefined = undefined;
-  hasAwaitedIntents = false;
+  /** T4: whether it waits for intents now, or has done so. */
+  intents: 'none' | 'pending' | 'awaited' = 'none';
 
   constructor(from: RouterId, read: Read, context: LeaderContext) {
     super(from, read, context);
@@ -338,14 +339,15 @@ export class Reads implements RowObserver {
   #awaitsIntents(waiting: WaitingRead, isEnough: boolean): boolean {
     const { state } = this.#context;
     const { space, template } = waiting.query;
-    const intents =
-      isEnough && waiting.hasAwaitedIntents ? [] : state.intents.changersOf(space, template);
-    if (intents.length === 0) return false;
-    waiting.hasAwaitedIntents = true;
-    if (this.#wait(waiting))
-      awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, () =>
-        this.#awake.add(waiting),
-      );
+    if (waiting.intents === 'pending') return true;
+    if (isEnough && waiting.intents === 'awaited') return false;
+    const intents = state.intents.changersOf(space, template);
+    if (intents.length === 0 || !this.#wait(waiting)) return intents.length > 0;
+    waiting.intents = 'pending';
+    awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, () => {
+      waiting.intents = 'awaited';
+      this.#awake.add(waiting);
+    });
     return true;
   }
 

@@ -55,7 +55,7 @@ export class CallWaiters implements Alarm {
       job: undefined,
       priority: 0,
       sinceMs: place?.sinceMs ?? Math.floor(age / agesPerMs),
-      serial,
+      serial: place === undefined ? age % agesPerMs : serial,
       need: place?.need,
       isSpread,
       group: undefined,
