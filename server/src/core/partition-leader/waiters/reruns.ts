@@ -12,6 +12,8 @@ const trickleMs = 1_000;
 
 /** The waiters of one change. */
 interface Batch {
+  /** Its key in `#byCause`. Undefined for waiters without a need. */
+  readonly cause: TupleId | 0 | undefined;
   readonly waiters: Fifo<TransactionWaiter>;
   /** The one that was woken ahead of the others, until it is back. */
   first: TransactionWaiter | undefined;
@@ -46,7 +48,7 @@ export class Reruns {
       return;
     }
     const known = this.#byCause.get(cause);
-    const batch = known ?? { waiters: new Fifo(), first: undefined, dueMs: 0 };
+    const batch = known ?? { cause, waiters: new Fifo(), first: undefined, dueMs: 0 };
     batch.waiters.push(waiter);
     this.#byCause.set(cause, batch);
     if (known === undefined) this.#sendFirst(batch, nowMs + trickleMs);
@@ -61,7 +63,7 @@ export class Reruns {
       return isRival && hasEarlierTurn(each, best) ? each : best;
     });
     first.share?.charge();
-    const batch: Batch = { waiters: new Fifo(), first: undefined, dueMs: 0 };
+    const batch: Batch = { cause: undefined, waiters: new Fifo(), first: undefined, dueMs: 0 };
     batch.waiters.push(first);
     for (const waiter of all) if (waiter !== first) batch.waiters.push(waiter);
     if (all.length === 1) this.#wake(first);
@@ -83,8 +85,6 @@ export class Reruns {
       if (batch.first === undefined) this.#sendFirst(batch, nowMs + trickleMs);
       else this.#wakeAll(batch);
     }
-    for (const [cause, batch] of this.#byCause)
-      if (!this.#batches.has(batch)) this.#byCause.delete(cause);
   }
 
   #sendFirst(batch: Batch, dueMs: number): void {
@@ -94,6 +94,7 @@ export class Reruns {
     batch.dueMs = dueMs;
     if (first === undefined) {
       this.#batches.delete(batch);
+      if (batch.cause !== undefined) this.#byCause.delete(batch.cause);
       return;
     }
     this.#batches.add(batch);

@@ -447,6 +447,21 @@ test('Q8: a waiting transaction is answered when one of its reads changes [16.1]
   t.deepEqual(answers(here), ['30 committed', '5 CONFLICT']);
 });
 
+test('Q8: a change wakes a waiter although the one before it was woken already [16.1]', (t) => {
+  const [here] = newPair();
+  const { bytes, start, end } = template('seat');
+  const need = { template: toByteString(bytes.subarray(start, end)), count: 1, takes: true };
+  for (const call of [5, 6]) {
+    const place = { owner: call, isJob: false, sinceMs: call, need };
+    const wait = { call, space: testSpace, age: call, reads: [checkOf(here)], waits: true, place };
+    here.receive(1, { kind: 'validate', ...wait });
+  }
+  commit(here, 20, part(here, [writing(newTuple('seat'))]));
+  t.deepEqual(answers(here), ['20 committed', '5 CONFLICT']);
+  commit(here, 30, part(here, [setting(1)]));
+  t.deepEqual(answers(here), ['30 committed', '6 CONFLICT']);
+});
+
 test('T4: a cancel waits for an intent, and then removes the new contents [15.1]', (t) => {
   const [here, there] = prepared();
   const tuple: TupleId = there.state.tuples.idOf(there.state.tuples.oldest(testSpace));
