@@ -467,9 +467,10 @@ export class TransactionReads {
   #finderFor({ visitor, transaction }: PendingRead, { min, max }: Query, plan: Plan): Finder {
     const { handsOver, isOnlyPartition } = transaction;
     const gone = plan.drafts.flatMap(({ row, isTaken }) => (isTaken ? row : []));
+    const reserved = new Set(visitor.waiter?.reservation?.scope.tuples);
     return new Finder(this.#context, {
       isAhead: aheadOf(visitor),
-      isBehind: (other) => !visitor.isServed && this.#waiters.isBehind(visitor, other),
+      isBehind: (other, tuple) => !reserved.has(tuple) && this.#waiters.isBehind(visitor, other),
       // G4: the transaction may need all its tuples. But several partitions would compete for the same share.
       wanted: isOnlyPartition ? max : 1,
       gone,

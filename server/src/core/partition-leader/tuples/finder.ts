@@ -45,7 +45,7 @@ export interface Taker {
   /** Whether it must pass over the tuples of a reservation that does not lock them. */
   readonly isAhead: IsAhead;
   /** Q6: whether it must leave a strict tuple to a waiter. */
-  readonly isBehind: (waiter: Waiter) => boolean;
+  readonly isBehind: (waiter: Waiter, tuple: TupleId) => boolean;
   /** G4: for how many tuples it demands a share. Undefined: the `min` of the take. */
   readonly wanted?: number;
   /** In a transaction: the stored tuples that it has taken, and how many more it needs. They hold no others back. */

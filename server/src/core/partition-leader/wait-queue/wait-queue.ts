@@ -35,8 +35,8 @@ interface QueueContext {
 /** A call that asks whether it may have a tuple. */
 export interface Asker {
   readonly demand: Demand;
-  /** Whether a waiter comes before it. That is never true of itself. */
-  isBehind(waiter: Waiter): boolean;
+  /** Whether a waiter comes before it at a tuple. That is never true of itself. */
+  isBehind(waiter: Waiter, tuple: TupleId): boolean;
 }
 
 const offsets = new FieldOffsets();
@@ -199,8 +199,9 @@ export class WaitQueue {
       if (!isStrict || (head.demand & asker.demand) === 0n) return canBeServed(each, row);
       return head.service.judge(head, row) !== 'none';
     });
-    if (lane === undefined || !asker.isBehind(lane.head)) return false;
-    this.#block(lane, this.#context.state.tuples.idOf(row));
+    const tuple = this.#context.state.tuples.idOf(row);
+    if (lane === undefined || !asker.isBehind(lane.head, tuple)) return false;
+    this.#block(lane, tuple);
     return true;
   }
 

@@ -14,7 +14,7 @@ import type { TupleId } from '../../../../base/ids.ts';
 import { agesPerMs, type StateLimits } from '../../../../base/limits.ts';
 import { toByteString } from '../../../../schema/fields.ts';
 import type { Query, Reading, RequestedPart } from '../../../../schema/gen/coordination.ts';
-import type { Command, ReadId } from '../../../../schema/gen/log.ts';
+import type { Command, Place, ReadId } from '../../../../schema/gen/log.ts';
 import type { Merge } from '../../../../schema/gen/map.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
 import {
@@ -447,15 +447,41 @@ test('Q8: a waiting transaction is answered when one of its reads changes [16.1]
   t.deepEqual(answers(here), ['30 committed', '5 CONFLICT']);
 });
 
+/** Lets a call wait to take some tuples. Its number is also its age. */
+function waitFor(
+  group: TestingPartition,
+  call: number,
+  tag: string,
+  count: number,
+  ...reads: ReadId[]
+): Place {
+  const { bytes, start, end } = template(tag);
+  const need = { template: toByteString(bytes.subarray(start, end)), count, takes: true };
+  const place = { owner: call, isJob: false, sinceMs: call, need };
+  const wait = { call, space: testSpace, age: call, reads, waits: true, place };
+  group.receive(1, { kind: 'validate', ...wait });
+  return place;
+}
+
+test('Q6: a waiter that was woken for one thing does not overtake at another [16.4]', (t) => {
+  const here = newGroup(1);
+  for (const tag of ['gpu', 'seat']) define(here, tag, { key: [], forbidsOvertaking: true });
+  waitFor(here, 5, 'gpu', 2);
+  const place = waitFor(here, 6, 'seat', 1);
+  put(here, newTuple('gpu'), newTuple('seat'));
+  t.deepEqual(answers(here), ['6 CONFLICT']);
+  const transaction = { age: 6, conflicts: 0, changes: [], takes: true, willWait: true, place };
+  const counts = ['seat', 'gpu'].map((tag) => {
+    here.receive(1, read(7, template(tag), { transaction }));
+    here.settle();
+    return found(here).length;
+  });
+  t.deepEqual(counts, [1, 0]);
+});
+
 test('Q8: a change wakes a waiter although the one before it was woken already [16.1]', (t) => {
   const [here] = newPair();
-  const { bytes, start, end } = template('seat');
-  const need = { template: toByteString(bytes.subarray(start, end)), count: 1, takes: true };
-  for (const call of [5, 6]) {
-    const place = { owner: call, isJob: false, sinceMs: call, need };
-    const wait = { call, space: testSpace, age: call, reads: [checkOf(here)], waits: true, place };
-    here.receive(1, { kind: 'validate', ...wait });
-  }
+  for (const call of [5, 6]) waitFor(here, call, 'seat', 1, checkOf(here));
   commit(here, 20, part(here, [writing(newTuple('seat'))]));
   t.deepEqual(answers(here), ['20 committed', '5 CONFLICT']);
   commit(here, 30, part(here, [setting(1)]));
