@@ -92,6 +92,7 @@ export const suites = {
       `${sim} --world partition --seeds 2`,
       // Seed 3 has a long outage.
       `${sim} --world cluster --seeds 4`,
+      `${sim} --world cluster --profile waiting --seeds 2`,
     ],
   },
   cluster: {
@@ -165,6 +166,7 @@ export const suites = {
       ...['raft', 'storage', 'node', 'partition', 'cluster'].map(
         (world) => `${sim} --world ${world} --minutes 10 ${newSeed}`,
       ),
+      `${sim} --world cluster --profile waiting --minutes 10 ${newSeed}`,
       `${torture} --rounds 20 ${newSeed}`,
       `${torture} --rounds 20 --nodes 3 ${newSeed}`,
       `${torture} --outages --seconds 120`,

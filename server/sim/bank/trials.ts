@@ -21,7 +21,7 @@ export function putDesks(teller: Teller, tags: readonly string[]): Promise<Ended
 
 /** By the violation: a trial that returns whether it has failed. */
 const trials: Readonly<Record<string, (teller: Teller) => Promise<boolean>>> = {
-  'a change does not wake a transaction (T9)': async (teller) => {
+  'a change does not wake a transaction (Q8)': async (teller) => {
     let put: Promise<Ended<void>> | undefined;
     const { outcome } = await teller.transact('wait', async (tx) => {
       if (tx.conflicts > 0) return;

@@ -123,7 +123,7 @@ export const transactionMutants: readonly Mutant[] = [
     'if (intent)\n                intents.push',
     'if (intent && position === 0)\n                intents.push',
   ),
-  one('T9: a change wakes no transaction', openReads, 'read.onChanged?.(cause);', ''),
+  one('Q8: a change wakes no transaction', openReads, 'read.onChanged?.(cause);', ''),
   // On one node, the first transaction reaches all partitions before the second one begins.
   {
     ...one(

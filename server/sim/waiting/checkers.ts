@@ -93,11 +93,13 @@ export function checkOrder(
   disturbancesMs: readonly number[],
   record: RunRecord,
 ): void {
+  // A transaction outside the queue can use up what was reserved, if its clock makes it the older one (T11).
+  const bypassesMs = waiters.flatMap((each) => (standsInQueue(each) ? [] : each.servedMs));
   for (const served of waiters) {
     const [fromMs, toMs] = [served.servedMs - turnMs, served.servedMs + turnMs];
     const hasAny = (times: readonly number[], sinceMs: number): boolean =>
       times.some((atMs) => atMs >= sinceMs && atMs <= toMs);
-    if (fromMs === Infinity || !standsInQueue(served)) continue;
+    if (fromMs === Infinity || !standsInQueue(served) || hasAny(bypassesMs, fromMs)) continue;
     if (hasAny(disturbancesMs, fromMs - rejoinMs) || hasAny(failuresMs, fromMs - absenceMs))
       continue;
     for (const other of waiters) {
