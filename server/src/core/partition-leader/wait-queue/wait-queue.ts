@@ -38,8 +38,8 @@ interface QueueContext {
 /** A call that asks whether it may have a tuple. */
 export interface Asker {
   readonly demand: Demand;
-  /** Whether a waiter comes before it. That is never true of itself. */
-  isBehind(waiter: Waiter): boolean;
+  /** Whether a waiter comes before it at a tuple. That is never true of itself. */
+  isBehind(waiter: Waiter, tuple: TupleId): boolean;
 }
 
 const everything: Demand = -1n;
@@ -216,8 +216,9 @@ export class WaitQueue {
         ? canBeServed(each, row)
         : each.head.service.judge(each.head, row) !== 'none';
     const lane = this.#first(row, bytes, keeps, strict);
-    if (lane === undefined || !asker.isBehind(lane.head)) return false;
-    this.#block(lane, this.#context.state.tuples.idOf(row));
+    const tuple = this.#context.state.tuples.idOf(row);
+    if (lane === undefined || !asker.isBehind(lane.head, tuple)) return false;
+    this.#block(lane, tuple);
     return true;
   }
 

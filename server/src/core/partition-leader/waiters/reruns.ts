@@ -11,6 +11,8 @@ const trickleMs = 1_000;
 
 /** The waiters of one change. */
 interface Batch {
+  /** Its key in `#byCause`. Undefined for waiters without a need. */
+  readonly cause: TupleId | 0 | undefined;
   readonly waiters: Fifo<TransactionWaiter>;
   /** The one that was woken ahead of the others, until it is back. */
   first: TransactionWaiter | undefined;
@@ -45,7 +47,7 @@ export class Reruns {
       return;
     }
     const known = this.#byCause.get(cause);
-    const batch = known ?? { waiters: new Fifo(), first: undefined, dueMs: 0 };
+    const batch = known ?? { cause, waiters: new Fifo(), first: undefined, dueMs: 0 };
     batch.waiters.push(waiter);
     this.#byCause.set(cause, batch);
     if (known === undefined) this.#sendFirst(batch, nowMs + trickleMs);
@@ -59,7 +61,7 @@ export class Reruns {
       each.share?.rivals === best.share?.rivals && isEarlier(each, best) ? each : best,
     );
     first.share?.charge();
-    const batch: Batch = { waiters: new Fifo(), first: undefined, dueMs: 0 };
+    const batch: Batch = { cause: undefined, waiters: new Fifo(), first: undefined, dueMs: 0 };
     batch.waiters.push(first);
     for (const waiter of all) if (waiter !== first) batch.waiters.push(waiter);
     if (all.length === 1) this.#wake(first);
@@ -81,8 +83,6 @@ export class Reruns {
       if (batch.first === undefined) this.#sendFirst(batch, nowMs + trickleMs);
       else this.#wakeAll(batch);
     }
-    for (const [cause, batch] of this.#byCause)
-      if (!this.#batches.has(batch)) this.#byCause.delete(cause);
   }
 
   #sendFirst(batch: Batch, dueMs: number): void {
@@ -92,6 +92,7 @@ export class Reruns {
     batch.dueMs = dueMs;
     if (first === undefined) {
       this.#batches.delete(batch);
+      if (batch.cause !== undefined) this.#byCause.delete(batch.cause);
       return;
     }
     this.#batches.add(batch);
