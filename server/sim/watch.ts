@@ -115,7 +115,7 @@ export class PathWatch implements BusWatch {
     if ('operation' in message && message.operation?.kind === 'session') {
       const { operation, kind } = message;
       this.#calls.set(call, { kind, operation: nameOf(operation) });
-      if (kind === 'take' && message.hold !== undefined) this.#divided.add(nameOf(operation));
+      if (kind === 'take' && message.reservedBy !== undefined) this.#divided.add(nameOf(operation));
     }
     switch (message.kind) {
       case 'accept': {

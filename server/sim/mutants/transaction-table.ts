@@ -146,7 +146,7 @@ export const transactionMutants: readonly Mutant[] = [
   tested(
     'server/dist/src/core/partition-leader/transactions/test/transactions.test.js',
     one(
-      'T11: a conflict leads to no hold',
+      'T11: a conflict leads to no reservation',
       `${leader}/wait-queue/reservations.js`,
       'isAhead(each) && !spares(effect, each)',
       'false',

@@ -260,7 +260,7 @@ function read(making: Making, request: ReadRequest): Call | Failure {
   });
 }
 
-const holdMerged: Failure = {
+const reservationMerged: Failure = {
   reason: 'CONFLICT',
   message: 'the partition that held the tuples has merged',
 };
@@ -286,10 +286,11 @@ function take(making: Making, request: TakeRequest): Call | Failure {
       space: space.id,
     });
   }
-  const { max, min, claim, partition, order, needsRoom, hold, waitMs } = request;
-  // T12: the hold's partition has merged. Its heir may already have a result for this operation, and would return those
+  const { max, min, claim, partition, order, needsRoom, reservedBy, waitMs } = request;
+  // T12: the reservation's partition has merged. Its heir may already have a result for this operation, and would return those
   // tuples a second time.
-  if (hold !== undefined && !space.lineage.partitions.includes(hold.partition)) return holdMerged;
+  if (reservedBy !== undefined && !space.lineage.partitions.includes(reservedBy.partition))
+    return reservationMerged;
   // Semantics 3.34: these takes must collect matches from all partitions. Others can use the best single offer.
   const wantsAll = min > 1 || (max > 1 && waitMs === 0 && claim === undefined);
   if (wantsAll && partition === undefined && target.partitions.length > 1)
@@ -311,7 +312,7 @@ function take(making: Making, request: TakeRequest): Call | Failure {
     },
     waits: waitMs > 0,
     waitedMs: request.waitedMs,
-    hold,
+    reservedBy,
   });
 }
 

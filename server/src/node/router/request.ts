@@ -134,7 +134,7 @@ export interface CommitRequest {
   /** Only without changes: how long to wait for a conflict. 0 to return at once, Infinity to wait without a limit. */
   readonly waitMs: number;
   /** See Validate. */
-  readonly keepsHolds?: boolean;
+  readonly keepsReservations?: boolean;
 }
 
 /** A transaction that begins now. */
@@ -226,7 +226,7 @@ export interface TakeRequest {
   /** Set to ask only this one of the partitions that can have a match. */
   readonly partition?: PartitionId | undefined;
   /** See Take. Needs `partition`. */
-  readonly hold?: ReadId | undefined;
+  readonly reservedBy?: ReadId | undefined;
   /** See Query. */
   readonly needsRoom?: Query['needsRoom'];
   /** Undefined: by age. */

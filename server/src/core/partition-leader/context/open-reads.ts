@@ -96,7 +96,7 @@ interface Listener extends Waiting {
 }
 
 /** How a read keeps others from changing its answer. */
-export type Hold = Pick<Reservation, 'age' | 'scope' | 'endMs' | 'owner' | 'onEnd'>;
+export type ReservationTerms = Pick<Reservation, 'age' | 'scope' | 'endMs' | 'owner' | 'onEnd'>;
 
 export class OpenReads implements RowObserver {
   readonly #context: LeaderContext;
@@ -158,13 +158,13 @@ export class OpenReads implements RowObserver {
   }
 
   /** T11: reserves the answer of a read. `transaction` is the id of its transaction. */
-  reserve(read: OpenRead, transaction: number, hold: Hold): Reservation {
+  reserve(read: OpenRead, transaction: number, terms: ReservationTerms): Reservation {
     const { reservations, charges } = this.#context;
     const { space, taken } = read;
-    const { age, scope, endMs, owner } = hold;
+    const { age, scope, endMs, owner } = terms;
     const onEnd = (hasLapsed: boolean): void => {
       this.#takes.delete(transaction, read);
-      hold.onEnd?.(hasLapsed);
+      terms.onEnd?.(hasLapsed);
     };
     read.reservation = reservations.add({ space, age, scope, taken, endMs, owner, onEnd });
     if (taken !== undefined) this.#takes.add(transaction, read);

@@ -36,7 +36,7 @@ import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 
 /**
  * An attempt ends if a partition has not voted for this long, in ms, because its intents keep other calls waiting. It
- * is longer than a hold.
+ * is longer than a reservation.
  */
 const voteMsMax = 3_000;
 /** Pause before the next attempt if a tuple of another partition is still busy, in ms. */

@@ -59,7 +59,7 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   freed?: { readonly tuples: number; readonly bytes: number } | undefined;
   /** Deadline for waiting for busy tuples. See `SentChange.busyEndMs`. */
   busyEndMs?: number | undefined;
-  /** When it first had to wait for a hold, in monotonic ms. */
+  /** When it first had to wait for a reservation, in monotonic ms. */
   heldSinceMs?: number;
   /** Set by the owner when it no longer wants an answer. */
   isCancelled: boolean;
@@ -241,8 +241,8 @@ export class Parts {
     }
     const handed = checks && this.#handedWithKey(space, checks);
     if (handed !== undefined) return { kind: 'busy', tuple: handed };
-    const hold = this.#holdAgainst(request, visitor, footprint, inTheWay);
-    if (this.#awaitsOthers(request, visitor, footprint, reads, hold, next)) return undefined;
+    const reservation = this.#reservationAgainst(request, visitor, footprint, inTheWay);
+    if (this.#awaitsOthers(request, visitor, footprint, reads, reservation, next)) return undefined;
     if (!this.#canStillTake(footprint, reads)) return this.conflict(request);
     const rejection = this.#checkGrowth(request, footprint);
     if (rejection !== undefined) return { kind: 'rejected', ...rejection };
@@ -302,7 +302,7 @@ export class Parts {
     visitor: Visitor,
     footprint: Footprint,
     reads: readonly OpenRead[],
-    hold: Reservation | undefined,
+    reservation: Reservation | undefined,
     { again, mayWait }: Next,
   ): boolean {
     const { parked, locks } = this.#context;
@@ -313,12 +313,14 @@ export class Parts {
       (first && first.request.age < age && collide(first.footprint, footprint)
         ? first
         : undefined) ??
-      hold ??
+      reservation ??
       changed.map((tuple) => this.#preparing.get(tuple)).find(Boolean);
     if (blocker !== undefined) {
       // The reservation of a waiter lasts as long as its workers make progress.
       const untilMs =
-        blocker === hold && hold.waiter && heldSinceMs ? heldSinceMs + heldMsMax : undefined;
+        blocker === reservation && reservation.waiter && heldSinceMs
+          ? heldSinceMs + heldMsMax
+          : undefined;
       if (mayWait()) parked.park(blocker, again, { age: visitor.age, untilMs });
       return true;
     }
@@ -334,7 +336,7 @@ export class Parts {
   }
 
   /** T11. A client with a slow clock always looks older, so a change without reads waits at most `heldMsMax`. */
-  #holdAgainst(
+  #reservationAgainst(
     request: PartRequest,
     visitor: Visitor,
     footprint: Footprint,
@@ -342,10 +344,10 @@ export class Parts {
   ): Reservation | undefined {
     const { reservations, nowMs } = this.#context;
     if (!reservations.hasScopes) return undefined;
-    const hold = counted ?? reservations.against(footprint, aheadOf(visitor));
-    if (hold === undefined || request.reads.length > 0) return hold;
+    const reservation = counted ?? reservations.against(footprint, aheadOf(visitor));
+    if (reservation === undefined || request.reads.length > 0) return reservation;
     request.heldSinceMs ??= nowMs;
-    return nowMs < request.heldSinceMs + heldMsMax ? hold : undefined;
+    return nowMs < request.heldSinceMs + heldMsMax ? reservation : undefined;
   }
 
   /**

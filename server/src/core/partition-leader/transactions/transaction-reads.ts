@@ -61,13 +61,13 @@ import type { Visitor, WaitingTransactions } from '../waiters/waiting-transactio
 import { KeptSearches } from './kept-searches.ts';
 import { additionsOf, planChanges } from './planner.ts';
 
-/** A hold lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
-const holdMs = 200;
-const holdMsMax = 2_000;
+/** A reservation lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
+const reservationMs = 200;
+const reservationMsMax = 2_000;
 /** On overloaded nodes, a router's own read can need longer. The writers that wait for it have 10 s. */
-const slowHoldMsMax = 8_000;
-/** With more increments, a read holds nothing: each commit would be compared with all their templates. */
-const heldGuardsMax = 16;
+const slowReservationMsMax = 8_000;
+/** With more increments, a read reserves nothing: each commit would be compared with all their templates. */
+const reservedGuardsMax = 16;
 /** Pause before a take looks again in a queue that is being built, in ms. */
 const buildPauseMs = 20;
 /** A tuple that the transaction has added gets an id above this counter, so that it is the newest. */
@@ -157,7 +157,7 @@ export class TransactionReads {
   }
 
   /**
-   * Drops a read whose caller has gone. Otherwise it would still get a hold, and block others until the hold lapses.
+   * Drops a read whose caller has gone. Otherwise it would still get a reservation, and block others until the reservation lapses.
    */
   cancel(from: RouterId, call: CallId): void {
     const pending = this.#pending.get(callKey(from, call));
@@ -184,7 +184,7 @@ export class TransactionReads {
   }
 
   /**
-   * T11: after a conflict, a read waits for older holds, and then for the in-flight entries and intents that could
+   * T11: after a conflict, a read waits for older reservations, and then for the in-flight entries and intents that could
    * change its answer. Before a conflict, it waits only for intents.
    */
   #awaitTurn(call: PendingRead): void {
@@ -203,7 +203,7 @@ export class TransactionReads {
     if (older !== undefined) parked.park(older, () => this.#awaitTurn(call), { age });
     else if (conflicts === 0) read();
     else {
-      const endMs = nowMs + Math.max(holdMsMax, holdMsOf(call.transaction));
+      const endMs = nowMs + Math.max(reservationMsMax, reservationMsOf(call.transaction));
       call.reservation = reservations.add({ space, age, scope: wanted, endMs, owner });
       this.#context.afterEntriesInFlight(read);
     }
@@ -399,7 +399,7 @@ export class TransactionReads {
     if (key !== undefined) {
       this.#kept.drop(key);
       kept?.restart();
-      this.#holdNothing(call);
+      this.#reserveNothing(call);
     }
     this.#continue(call, plan, search, () => {
       done(search);
@@ -420,7 +420,7 @@ export class TransactionReads {
   }
 
   /** T8: writers must not wait for a long search. If they change its matches, the next attempt only catches up. */
-  #holdNothing(call: PendingRead): void {
+  #reserveNothing(call: PendingRead): void {
     this.#unreserve(call);
     call.transaction = { ...call.transaction, conflicts: 0 };
   }
@@ -492,7 +492,7 @@ export class TransactionReads {
   }
 
   /**
-   * Chooses and holds the tuples of a take. Before it answers with too few, it waits for matches that other calls may
+   * Chooses and reserves the tuples of a take. Before it answers with too few, it waits for matches that other calls may
    * still release.
    */
   #choose(call: PendingRead, query: Query, plan: Plan, { free, more }: Choice): void {
@@ -759,16 +759,16 @@ export class TransactionReads {
     const set = { ...found, templates: [...found.templates, ...guards] };
     if (!this.#end(call)) return;
     const read = openReads.open(space, set, readOnlyUser);
-    if ((conflicts > 0 || takes) && guards.length <= heldGuardsMax) {
-      const hold = this.#hold(call, read);
+    if ((conflicts > 0 || takes) && guards.length <= reservedGuardsMax) {
+      const next = this.#reserve(call, read);
       // The takes that have waited for the first reservation must also wait for this one.
-      if (reservation !== undefined) hold.serial = reservation.serial;
+      if (reservation !== undefined) next.serial = reservation.serial;
     }
     this.#context.answer(from, message.call, { ...answer, read: openReads.idOf(read) });
   }
 
   /** T11. The tuples that a woken waiter takes move to this reservation, and return if the run fails. */
-  #hold({ visitor, transaction }: PendingRead, read: OpenRead): Reservation {
+  #reserve({ visitor, transaction }: PendingRead, read: OpenRead): Reservation {
     const { openReads, reservations, locks, nowMs } = this.#context;
     const { age, owner, waiter } = visitor;
     const { templates, lacks, tuples, absentHashes } = read.set;
@@ -780,7 +780,7 @@ export class TransactionReads {
       age,
       owner,
       scope: { tuples, absentHashes, templates: held },
-      endMs: nowMs + holdMsOf(transaction),
+      endMs: nowMs + reservationMsOf(transaction),
       onEnd: own && (() => reservations.lock(own)),
     });
   }
@@ -800,10 +800,10 @@ function isLastSearch({ place, procedure, willWait }: Reading): boolean {
   return place?.isJob === true && procedure !== undefined && !willWait;
 }
 
-function holdMsOf({ conflicts, lastAttemptMs = 0 }: Reading): number {
+function reservationMsOf({ conflicts, lastAttemptMs = 0 }: Reading): number {
   return Math.max(
-    Math.min(holdMsMax, holdMs * 2 ** Math.max(0, conflicts - 1)),
-    Math.min(slowHoldMsMax, 2 * lastAttemptMs),
+    Math.min(reservationMsMax, reservationMs * 2 ** Math.max(0, conflicts - 1)),
+    Math.min(slowReservationMsMax, 2 * lastAttemptMs),
   );
 }
 

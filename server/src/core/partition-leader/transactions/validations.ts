@@ -27,7 +27,7 @@ export class Validations {
     const isUnchanged = this.#calls.isUnchanged(from, message.call);
     if (isUnchanged !== undefined && !message.waits) this.#endWait(from, message, isUnchanged);
     else if (message.waits) this.#calls.enter(from, message);
-    else if (message.keepsHolds) this.#keepHolds(from, message);
+    else if (message.keepsReservations) this.#keepReservations(from, message);
     else this.#validate(from, message);
   }
 
@@ -53,7 +53,7 @@ export class Validations {
 
   /**
    * An intent that would change a read may already have committed, so the call waits for it. T10: the call wounds at
-   * most one intent, or two writers could take turns forever. Its next run has holds, which block them.
+   * most one intent, or two writers could take turns forever. Its next run has reservations, which block them.
    */
   #validate(from: RouterId, message: Validate, hasWounded = false): void {
     const { state, openReads, conflicts, ports } = this.#context;
@@ -84,15 +84,15 @@ export class Validations {
   }
 
   /**
-   * T12: gives these holds the oldest age, so that they block older transactions too. This cannot deadlock, because
-   * their transaction already holds all its tuples and waits for no other.
+   * T12: gives these reservations the oldest age, so that they block older transactions too. This cannot deadlock, because
+   * their transaction has already reserved all its tuples and waits for no other.
    */
-  #keepHolds(from: RouterId, { call, space, reads: ids }: Validate): void {
+  #keepReservations(from: RouterId, { call, space, reads: ids }: Validate): void {
     const { openReads, reservations } = this.#context;
-    const holds = openReads.allOf(space, ids)?.map(({ reservation }) => reservation);
-    const areHeld = holds?.every((each) => reservations.has(each));
-    for (const each of (areHeld && holds) || []) if (each !== undefined) each.age = 0;
-    this.#context.answer(from, call, areHeld ? { kind: 'done' } : runAgain);
+    const kept = openReads.allOf(space, ids)?.map(({ reservation }) => reservation);
+    const areOpen = kept?.every((each) => reservations.has(each));
+    for (const each of (areOpen && kept) || []) if (each !== undefined) each.age = 0;
+    this.#context.answer(from, call, areOpen ? { kind: 'done' } : runAgain);
   }
 }
 

@@ -66,7 +66,7 @@ const acceptMsMax = 1_000;
 /** Each take with a longer template has a lane of its own, because its key would cost too much. In bytes. */
 const sharedTemplateBytesMax = 1_024;
 
-const holdLost = {
+const reservationLost = {
   kind: 'rejected',
   reason: 'CONFLICT',
   message: 'the partition that held the tuples has a new leader',
@@ -116,17 +116,18 @@ export class Takes implements Service<WaitingTake> {
 
   /** C1: a take begins, or registers again after it has declined or missed an offer. */
   take(from: RouterId, message: Take): void {
-    const { call, operation, waitEnded, hold } = message;
+    const { call, operation, waitEnded, reservedBy } = message;
     // T12: no other call comes between this and the search of the take.
-    if (hold !== undefined) this.#context.openReads.closeAll(message.query.space, [hold]);
+    if (reservedBy !== undefined)
+      this.#context.openReads.closeAll(message.query.space, [reservedBy]);
     const earlier = storedOutcome(this.#context.state, operation);
     if (earlier !== undefined) {
       this.#context.answer(from, call, earlier);
       return;
     }
     // After a split, some of the held tuples can be elsewhere, and the take would get later ones in their place.
-    if (hold !== undefined && hold.leadership !== this.#context.leadership) {
-      this.#context.answer(from, call, holdLost);
+    if (reservedBy !== undefined && reservedBy.leadership !== this.#context.leadership) {
+      this.#context.answer(from, call, reservationLost);
       return;
     }
     const before = this.#all.get(operation);
@@ -438,20 +439,20 @@ export class Takes implements Service<WaitingTake> {
     if (lane?.head === waiter) lane.lacking = query.min - found.tuples.length;
     // A queue that is still being built may have the most urgent job.
     if (found.isPending) this.#awaitQueues(waiter);
-    else if (!this.#awaitsHold(waiter, found.hidden)) this.#pass(waiter);
+    else if (!this.#awaitsReservation(waiter, found.hidden)) this.#pass(waiter);
     this.#sayEmpty(waiter, found);
   }
 
   /**
-   * C6: delays PASS while a read holds a match, because that match may be the best one. Otherwise a concurrent count
+   * C6: delays PASS while a read has reserved a match, because that match may be the best one. Otherwise a concurrent count
    * could make takes ignore priorities. Returns whether the take waits.
    */
-  #awaitsHold(waiter: WaitingTake, hidden: TupleId | 0): boolean {
+  #awaitsReservation(waiter: WaitingTake, hidden: TupleId | 0): boolean {
     const { state, reservations, parked } = this.#context;
     if (hidden === 0 || waiter.isDirect || waiter.hasPassed) return false;
-    const hold = reservations.onTuple(state.tuples.rowOf(hidden), aheadOf(waiter));
-    if (hold !== undefined) parked.park(hold, () => this.#wake(waiter));
-    return hold !== undefined;
+    const ahead = reservations.onTuple(state.tuples.rowOf(hidden), aheadOf(waiter));
+    if (ahead !== undefined) parked.park(ahead, () => this.#wake(waiter));
+    return ahead !== undefined;
   }
 
   /** The wait queue serves it when it can get a job. But it also owes its router PASS, EMPTY or NOTHING. */

@@ -20,15 +20,15 @@ export class Writes {
   }
 
   /**
-   * T11: logs the write, but first waits for any older transaction that holds a read which the write would invalidate.
+   * T11: logs the write, but first waits for any older transaction that has reserved a read which the write would invalidate.
    */
   write(sent: SentChange, change: WriteChange): void {
     const { state, reservations, parked } = this.#context;
     const { age = ageOfNow(this.#context) } = sent;
-    const hold =
+    const reservation =
       reservations.hasScopes &&
       reservations.against(footprintOfWrites(state, change.space, change.tuples), aheadOf({ age }));
-    if (hold) parked.park(hold, () => this.#changes.retry({ ...sent, age }), { age });
+    if (reservation) parked.park(reservation, () => this.#changes.retry({ ...sent, age }), { age });
     else this.#log(sent, change);
   }
 

@@ -25,7 +25,7 @@ export interface Taking {
   /** See TakeRequest. */
   readonly waitedMs?: number | undefined;
   /** See Take. */
-  readonly hold?: ReadId | undefined;
+  readonly reservedBy?: ReadId | undefined;
 }
 
 /**
@@ -38,7 +38,7 @@ export class DirectTake implements Call {
   readonly #operation: SessionOperation;
   readonly query: Query;
   readonly #partition: PartitionId;
-  readonly #hold: ReadId | undefined;
+  readonly #reservedBy: ReadId | undefined;
   readonly #beganMs: number | undefined;
   /** The epoch of the leader that has the take. Undefined if none has it. */
   #epoch: Term | undefined;
@@ -53,7 +53,7 @@ export class DirectTake implements Call {
     this.#operation = taking.operation;
     this.query = taking.query;
     this.#partition = present(taking.partitions[0], 'a take must have a partition');
-    this.#hold = taking.hold;
+    this.#reservedBy = taking.reservedBy;
     this.#beganMs = waitBegin(ports, taking);
     this.#isWaitEnded = !taking.waits;
   }
@@ -142,7 +142,7 @@ export class DirectTake implements Call {
       query: queryAfter(this.#ports, this.query, this.#beganMs),
       direct: true,
       waitEnded: this.#isWaitEnded,
-      hold: this.#hold,
+      reservedBy: this.#reservedBy,
     });
   }
 

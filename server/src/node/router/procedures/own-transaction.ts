@@ -45,7 +45,7 @@ export class OwnTransaction {
     return this.#ports.nowMs();
   }
 
-  /** T11: from now on, its reads are holds. */
+  /** T11: from now on, its reads are reservations. */
   conflict(): void {
     this.#conflicts += 1;
   }

@@ -10,7 +10,7 @@ import { type Calls, isConflict, perform } from '../kinds/procedure.ts';
 import type { Answer, TakeRequest } from '../request.ts';
 import { type OwnTransaction, readsOf } from './own-transaction.ts';
 
-/** A transaction chooses and holds the tuples. Then each partition hands its own over, as for any take. */
+/** A transaction chooses and reserves the tuples. Then each partition hands its own over, as for any take. */
 export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
   const { template, max, min, order } = request;
   const search = { space: own.space, template, max, min, waitMs: 0, order, takes: true };
@@ -30,7 +30,7 @@ export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
       if (!isConflict(end)) return end;
       continue;
     } else if (chosen.tuples.length >= min) {
-      // Its holds have the tuples now. Otherwise its own reservation would keep them from the hand-over.
+      // Its reads have reserved the tuples. The reservation of its place would keep them from the hand-over.
       own.leave();
       const answer = yield* handOver(own, request, chosen.tuples, readsOf(chosen));
       if (answer !== undefined && !isConflict(answer)) return answer;
@@ -47,30 +47,30 @@ export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
   }
 }
 
-/** Undefined if no tuple was handed over, because the holds had ended. */
+/** Undefined if no tuple was handed over, because the reservations had ended. */
 function* handOver(
   own: OwnTransaction,
   request: TakeRequest,
   chosen: readonly StoredTuple[],
   reads: readonly ReadId[],
 ): Calls<Answer | undefined> {
-  const holds = reads.filter(({ taken }) => taken > 0);
+  const takes = reads.filter(({ taken }) => taken > 0);
   const { min } = request;
   own.forget(reads.filter(({ taken }) => taken === 0));
-  if (min > 1 && holds.length > 1) {
-    const kept = yield* perform({ ...own.validate(holds), keepsHolds: true });
+  if (min > 1 && takes.length > 1) {
+    const kept = yield* perform({ ...own.validate(takes), keepsReservations: true });
     if (kept.kind !== 'committed') {
-      own.forget(holds);
+      own.forget(takes);
       return kept;
     }
   }
-  const answers = yield holds.map((hold) => ({
+  const answers = yield takes.map((read) => ({
     ...request,
     space: own.space,
-    partition: hold.partition,
-    hold,
-    max: hold.taken,
-    min: min > 1 ? hold.taken : 1,
+    partition: read.partition,
+    reservedBy: read,
+    max: read.taken,
+    min: min > 1 ? read.taken : 1,
     waitMs: 0,
   }));
   const tuples = answers.flatMap((answer) => (answer.kind === 'found' ? answer.tuples : []));

@@ -50,7 +50,7 @@ export function commitCall(committing: Committing, request: CommitRequest): Call
 
 function validateCall(
   { ports, number, space }: Committing,
-  { transaction, waitMs, keepsHolds }: CommitRequest,
+  { transaction, waitMs, keepsReservations }: CommitRequest,
   age: number,
 ): Call | Failure {
   const { place, readOnlyUser } = transaction;
@@ -68,7 +68,7 @@ function validateCall(
     reads: waits ? all.filter((read) => isWatched(read, place)) : all,
     waits,
     isProcedure: transaction.procedure !== undefined,
-    keepsHolds,
+    keepsReservations,
     readOnlyUser,
     place,
     isSpread: (place && place.need.count > 1 && targets[0]?.partitions.length !== 1) || undefined,

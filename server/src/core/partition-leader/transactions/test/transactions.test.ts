@@ -408,14 +408,14 @@ test('T11: after a conflict, a read keeps newer transactions away until its comm
   t.deepEqual(answers(here), ['10 committed', '20 committed']);
 });
 
-test('T11: a hold does not delay an older transaction [15.3]', (t) => {
+test('T11: a reservation does not delay an older transaction [15.3]', (t) => {
   const [here] = newPair();
   checkOf(here, { age: 20, conflicts: 1 });
   commit(here, 10, part(here, [setting(10)]));
   t.deepEqual(answers(here), ['10 committed']);
 });
 
-test('T11: the hold of a client that hangs lapses after 200 ms [15.3]', (t) => {
+test('T11: the reservation of a client that hangs lapses after 200 ms [15.3]', (t) => {
   const [here] = newPair();
   const check = checkOf(here, { age: 10, conflicts: 1 });
   commit(here, 20, part(here, [setting(20)]));
@@ -426,7 +426,7 @@ test('T11: the hold of a client that hangs lapses after 200 ms [15.3]', (t) => {
   t.deepEqual(answers(here), ['20 committed', '10 CONFLICT']);
 });
 
-test("T8: after a slow attempt, the hold of a router's own read lasts twice as long [15.3]", (t) => {
+test("T8: after a slow attempt, the reservation of a router's own read lasts twice as long [15.3]", (t) => {
   const [here] = newPair();
   checkOf(here, { age: 10, conflicts: 1, lastAttemptMs: 3_000 });
   commit(here, 20, part(here, [setting(20)]));
@@ -527,7 +527,7 @@ const slowTemplates = Array.from({ length: 200 }, (_, at) =>
 );
 const comparedMax = 100_000_000;
 
-test('T11: a change is compared with holds only up to a limit [10.15]', (t) => {
+test('T11: a change is compared with reservations only up to a limit [10.15]', (t) => {
   const [here] = newPair();
   for (const each of slowTemplates) counted(here, each, { conflicts: 1 });
   t.true(comparedBy(() => commit(here, 20, part(here, [writing(document)]))) < comparedMax);
@@ -707,7 +707,7 @@ test('searches for increments do not outdate each other forever [15.4]', (t) => 
   t.is(answers(here).length, 1);
 });
 
-test('T11: a take does not wait for a hold of its own transaction [15.3]', (t) => {
+test('T11: a take does not wait for a reservation of its own transaction [15.3]', (t) => {
   const [here] = newPair();
   counted(here, accounts, { conflicts: 1 });
   takeIn(here, query(accounts), { conflicts: 1 });
@@ -730,7 +730,7 @@ function claimIn(group: TestingPartition, timeoutMs?: number): void {
   group.take('result');
 }
 
-test('T11: all tuples of a take share one limit for their comparisons with holds [10.15]', (t) => {
+test('T11: all tuples of a take share one limit for their comparisons with reservations [10.15]', (t) => {
   const [here] = newPair();
   const small = newTuple('document', [...Array<number>(1_000).fill(0), 'end']);
   put(here, ...Array<typeof small>(100).fill(small));
@@ -771,7 +771,7 @@ test('T11: after a conflict, a take waits for the writes in flight [15.3]', (t) 
   t.deepEqual(found(here), [0, 1]);
 });
 
-test('T11: reads that have waited for a hold continue in several turns [10.15]', (t) => {
+test('T11: reads that have waited for a reservation continue in several turns [10.15]', (t) => {
   const [here] = newPair();
   checkOf(here, { age: 1, conflicts: 1 });
   const keys = ['a', ...Array(999).keys()].map((key) => encodeTuple(['account', key]));
@@ -785,15 +785,15 @@ test('T11: reads that have waited for a hold continue in several turns [10.15]',
   t.is(here.said.length, 100);
 });
 
-test('T11: long templates are compared with those of holds only up to a limit [10.15]', (t) => {
+test('T11: long templates are compared with those of reservations only up to a limit [10.15]', (t) => {
   const [here] = newPair();
   const long = (end: number): Template => template('text', 'x'.repeat(60_000), end);
   for (let end = 0; end < 100; end += 1) counted(here, long(end), { conflicts: 1 });
-  // It would wait for the last hold, if it got that far.
+  // It would wait for the last reservation, if it got that far.
   t.truthy(counted(here, long(99), { age: 2, conflicts: 1 }));
 });
 
-test('T11: holds that overlap do not starve a take [15.3]', (t) => {
+test('T11: reservations that overlap do not starve a take [15.3]', (t) => {
   const [here] = newPair();
   counted(here, accounts, { age: 20, conflicts: 1 });
   here.receive(1, take(here, operation(withSession(here), 1), accounts));
@@ -805,7 +805,7 @@ test('T11: holds that overlap do not starve a take [15.3]', (t) => {
 });
 
 for (const how of ['is cancelled', 'loses its router'])
-  test(`T11: a waiting read that ${how} gets no hold [15.3]`, (t) => {
+  test(`T11: a waiting read that ${how} gets no reservation [15.3]`, (t) => {
     const [here] = newPair();
     checkOf(here, { age: 1, conflicts: 1 });
     ask(here, { age: 2, conflicts: 9 });
@@ -816,7 +816,7 @@ for (const how of ['is cancelled', 'loses its router'])
     t.deepEqual(answers(here), ['20 committed']);
   });
 
-test('T11: a take that arrives while a read waits for its turn also waits for its hold [15.3]', (t) => {
+test('T11: a take that arrives while a read waits for its turn also waits for its reservation [15.3]', (t) => {
   const [here] = newPair();
   const session = withSession(here);
   const transaction = { age: 1, conflicts: 1, changes: [], takes: false };
