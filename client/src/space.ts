@@ -428,8 +428,8 @@ export class Space {
   }
 
   /**
-   * Shows the things that jobs and transactions wait for, each with its supply and its first waiters. A template
-   * leaves out the queues that contradict it.
+   * Shows the things that jobs and transactions wait for, each with its supply and its first waiters. With a template,
+   * it shows only the queues for tuples that could match it.
    *
    * ```ts
    * const { queues } = await space.waitQueues(['gpus', t.rest]);

@@ -86,7 +86,7 @@ export class SpaceCalls {
 
   /** Commits a transaction. One without changes only confirms its reads. */
   commit(transaction: TransactionInit, options?: CallOptions): Promise<CommitResponse | undefined> {
-    if (!transaction.changes?.length && !transaction.checks?.length)
+    if (!transaction.changes?.length && !transaction.checks?.length && !transaction.place)
       return Promise.resolve(undefined);
     return this.send('commit', { transaction }, options, (response) => response);
   }

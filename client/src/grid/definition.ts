@@ -62,8 +62,8 @@ export interface Definition {
    */
   readonly split?: boolean;
   /**
-   * False lets no waiter pass an earlier one that asks for more than there is, so large requests cannot starve. It
-   * implies `split: false`. By default, a request that does not fit is passed.
+   * By default, later waiters overtake one that needs more than is available. Set false to make them wait behind it,
+   * so that large requests cannot starve. False implies `split: false`.
    */
   readonly overtake?: boolean;
   /** Only a higher version replaces a definition. Default: 1. */

@@ -24,7 +24,7 @@ export const waitQueueChecks: Checks<WaitQueueOptions> = {
 
 /** The answer of `Space.waitQueues`. */
 export interface WaitQueues {
-  /** Those for records come before those for takes, then those with the most waiters, then the longest wait. */
+  /** Queues for records come first, then queues for takes. Each kind is sorted by most waiters, then by longest wait. */
   readonly queues: readonly WaitQueue[];
   /** Whether queues or waiters are left out, because there are too many or their templates are large. */
   readonly isTruncated: boolean;

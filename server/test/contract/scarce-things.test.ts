@@ -213,6 +213,34 @@ test(`${crowd} jobs without a worker delay a later waiter for about a second, an
     t.deepEqual([served, market.served], [[0], ['later', 'next']]);
   }));
 
+test('a job keeps its turn if a worker gives it back before it has begun [16.2]', (t) =>
+  Market.run(t, take, oneNode, async (market) => {
+    const { space, house } = market;
+    const startWorker = () =>
+      space.worker(
+        ['visitor'],
+        async (_, claim) => void (await claim.complete((tx) => tx.take(seats))),
+      );
+    const worker = startWorker();
+    await space.write(['visitor']);
+    await untilWaiting(market, 'visitor', 1);
+    await market.finish(worker.close());
+    await market.advance(20);
+    await market.join('later');
+    await market.supply();
+    const { id, revision } = present(
+      metaOf((await space.claim(['visitor'])).tuple),
+      'it has an id',
+    );
+    const action = { kind: 'release', value: { unstarted: true } } as const;
+    const settlement = { claim: { tupleId: id, revision }, action };
+    await house.bare.call(methods.settle, { space: jobs, settlement });
+    await market.advance(100);
+    startWorker();
+    await market.until('the job is done', async () => (await space.count(['visitor'])) === 0);
+    t.deepEqual(market.served, []);
+  }));
+
 test('waiting jobs keep their order through a restart, ahead of new calls [16.2]', async (t) => {
   const order = ['order', m.int, m.int] as const;
   const work = (space: Space) =>

@@ -24,7 +24,7 @@ import type { Takes } from '../tuples/takes.ts';
 import type { Waiter } from '../wait-queue/lane.ts';
 import type { JobWaiters } from '../waiters/job-waiters.ts';
 import { withoutBounds } from '../waiters/needs.ts';
-import { TransactionWaiter } from '../waiters/transaction-waiter.ts';
+import { compileBytes, TransactionWaiter } from '../waiters/transaction-waiter.ts';
 import type { WaitingTransactions } from '../waiters/waiting-transactions.ts';
 import { FirstWaiters, hasTurn, WaitersAhead } from './serving-order.ts';
 import { compareQueues, mayOverlap, thingOf } from './things.ts';
@@ -33,8 +33,6 @@ import { compareQueues, mayOverlap, thingOf } from './things.ts';
 const thingsMax = 500;
 /** It remembers the things of this many templates. */
 const knownTemplatesMax = 4_096;
-/** Compiling a template costs as much as comparing this many bytes, and its own size. */
-const compileBytes = 16 * rowBytes;
 /** A listing compiles templates for at most this cost, in bytes: 100,000 small ones, in about half a second. */
 const compiledBytesMax = 100_000 * compileBytes;
 

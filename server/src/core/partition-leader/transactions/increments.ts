@@ -5,7 +5,7 @@ import type { IncrementAction, PartChange, StoredRejection } from '../../../sche
 import { rejected } from '../../../schema/rejections.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { demandOf } from '../wait-queue/lane.ts';
+import { demandAt, demandOf } from '../wait-queue/lane.ts';
 import { type Amount, plus } from '../wait-queue/pending-amounts.ts';
 import { aheadOf, type Reservation } from '../wait-queue/reservations.ts';
 import { amountOf, matches, namesStrictTag, withoutBounds } from '../waiters/needs.ts';
@@ -64,7 +64,7 @@ export class Increments {
 
 /** Whether an increment moves its field towards a bound of its own template. */
 function usesUp(action: IncrementAction): boolean {
-  const side = (deltaOf(action) < 0 ? 2n : 4n) << BigInt(2 * action.field);
+  const side = demandAt(action.field, deltaOf(action) < 0 ? 'lower' : 'upper');
   return (demandOf(action.template) & side) !== 0n;
 }
 

@@ -37,7 +37,7 @@ import { amountsOf, Increments } from './increments.ts';
 import { type Planned, planChanges } from './planner.ts';
 
 /** How long a change without reads waits for reservations, in ms. */
-const heldMsMax = 2_500;
+const blockedMsMax = 2_500;
 
 /** Why a part cannot commit now. */
 export type Refusal = Extract<Verdict, { readonly kind: 'veto' | 'busy' | 'rejected' }>;
@@ -60,7 +60,7 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   /** Deadline for waiting for busy tuples. See `SentChange.busyEndMs`. */
   busyEndMs?: number | undefined;
   /** When it first had to wait for a reservation, in monotonic ms. */
-  heldSinceMs?: number;
+  blockedSinceMs?: number;
   /** Set by the owner when it no longer wants an answer. */
   isCancelled: boolean;
 }
@@ -152,8 +152,7 @@ export class Parts {
     command: Command,
     done: (outcome: Outcome) => void,
   ): void {
-    const { locks, parked, openReads, state } = this.#context;
-    const { amounts } = this.#context;
+    const { locks, parked, openReads, state, amounts } = this.#context;
     const slots = footprint.effects.flatMap(({ contents }) => contents?.slot ?? []);
     const prepared = command.kind === 'prepare' ? part.locked : [];
     const inFlight = amountsOf(part.changes, reserved);
@@ -306,7 +305,7 @@ export class Parts {
     { again, mayWait }: Next,
   ): boolean {
     const { parked, locks } = this.#context;
-    const { age, busyEndMs, heldSinceMs } = request;
+    const { age, busyEndMs, blockedSinceMs } = request;
     const changed = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
     const first = this.#first;
     const blocker =
@@ -318,8 +317,8 @@ export class Parts {
     if (blocker !== undefined) {
       // The reservation of a waiter lasts as long as its workers make progress.
       const untilMs =
-        blocker === reservation && reservation.waiter && heldSinceMs
-          ? heldSinceMs + heldMsMax
+        blocker === reservation && reservation.waiter && blockedSinceMs
+          ? blockedSinceMs + blockedMsMax
           : undefined;
       if (mayWait()) parked.park(blocker, again, { age: visitor.age, untilMs });
       return true;
@@ -335,7 +334,7 @@ export class Parts {
     return locked !== undefined;
   }
 
-  /** T11. A client with a slow clock always looks older, so a change without reads waits at most `heldMsMax`. */
+  /** T11. A client with a slow clock always looks older, so a change without reads waits at most `blockedMsMax`. */
   #reservationAgainst(
     request: PartRequest,
     visitor: Visitor,
@@ -346,8 +345,8 @@ export class Parts {
     if (!reservations.hasScopes) return undefined;
     const reservation = counted ?? reservations.against(footprint, aheadOf(visitor));
     if (reservation === undefined || request.reads.length > 0) return reservation;
-    request.heldSinceMs ??= nowMs;
-    return nowMs < request.heldSinceMs + heldMsMax ? reservation : undefined;
+    request.blockedSinceMs ??= nowMs;
+    return nowMs < request.blockedSinceMs + blockedMsMax ? reservation : undefined;
   }
 
   /**

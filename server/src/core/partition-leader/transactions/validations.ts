@@ -71,11 +71,10 @@ export class Validations {
       return;
     }
     openReads.closeAll(space, message.reads);
-    if (reads !== undefined && intent === undefined)
+    if (reads !== undefined && intent === undefined) {
       this.#waiters.committed(space, message.place, []);
-    if (reads !== undefined && intent === undefined)
       ports.confirm(() => this.#context.answer(from, call, { kind: 'done' }));
-    else if (message.isProcedure) this.#context.answer(from, call, runAgain);
+    } else if (message.isProcedure) this.#context.answer(from, call, runAgain);
     else
       this.#context.answer(from, call, {
         kind: 'rejected',

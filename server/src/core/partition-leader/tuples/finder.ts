@@ -4,7 +4,7 @@ import { counterOf, type SessionId, type TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { rowContentBytes } from '../../partition/jobs/described.ts';
-import { isReserved } from '../../partition/jobs/job-life.ts';
+import { needsEndingClaim } from '../../partition/jobs/job-life.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import { awaitClient } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -69,7 +69,7 @@ export function judgeForTake(
   const { lane } = waiter;
   if (!state.tuples.rows.visible(row, state.timestampMs)) return 'none';
   const job = state.jobs.get(row);
-  if (job !== undefined && isReserved(job, waiter.query.claim)) return 'none';
+  if (job !== undefined && needsEndingClaim(job, waiter.query.claim)) return 'none';
   if (queues.isHeldBack(row)) {
     // Its definition can be newer than the lane.
     if (lane !== undefined) waitQueue.followQueues(lane);
@@ -155,7 +155,7 @@ export class Finder {
   /** Whether a take must leave a tuple to workers that can end its job. */
   isReserved(row: Row, { claim }: Query): boolean {
     const job = this.#context.state.jobs.get(row);
-    return job !== undefined && isReserved(job, claim);
+    return job !== undefined && needsEndingClaim(job, claim);
   }
 
   /**

@@ -33,12 +33,16 @@ export type Demand = bigint;
 
 export const wholeTuples: Demand = 1n;
 
+export function demandAt(field: number, side: 'lower' | 'upper'): Demand {
+  return (side === 'lower' ? 2n : 4n) << BigInt(2 * field);
+}
+
 export function demandOf({ alternatives }: Template): Demand {
   let demand = 0n;
   for (const { matchers } of alternatives)
     for (const [field, matcher] of matchers.entries()) {
       const side = boundedSide(matcher);
-      if (side !== undefined) demand |= (side === 'lower' ? 2n : 4n) << BigInt(2 * field);
+      if (side !== undefined) demand |= demandAt(field, side);
     }
   return demand;
 }

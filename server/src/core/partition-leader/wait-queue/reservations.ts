@@ -1,6 +1,6 @@
 /**
  * Keeps tuples for a call that is about to use them (protocol Q2): the offer of a take, the reads of a transaction, or the
- * matches of a woken waiter. Reservations lapse, and only keep the order. So a search for one can give up.
+ * matches of a woken waiter. Reservations affect only the order, never correctness, so a costly lookup can stop early.
  */
 import { equalBytes, type Template } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
@@ -67,7 +67,7 @@ export interface Contender {
 /** Whether a call must leave a reservation alone. */
 export type IsAhead = (reservation: Reservation) => boolean;
 
-/** Q3: waiters go by their places, also where they have not waited. Everything else goes by age. */
+/** Q3: a transaction that has waited is ranked by its place, even in other queues. All others are ranked by age. */
 export function aheadOf({ age, owner, rank, isServed, isQueued }: Contender): IsAhead {
   return ({ waiter, owner: itsOwner, age: itsAge }) => {
     if (owner !== undefined && owner === itsOwner) return false;
@@ -242,7 +242,7 @@ export class Reservations {
   }
 }
 
-/** Whether a change leaves a waiter what it needs, and it has not read the tuple yet. So deliveries need not wait. */
+/** Whether a change can ignore a reservation: its waiter has not read the tuple yet, and the new contents still match. */
 function spares({ contents }: Effect, { waiter }: Reservation): boolean {
   return waiter?.hasArrived === false && contents !== undefined && waiter.accepts(contents.bytes);
 }

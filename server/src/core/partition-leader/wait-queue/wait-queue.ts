@@ -42,7 +42,7 @@ export interface Asker {
   isBehind(waiter: Waiter, tuple: TupleId): boolean;
 }
 
-const everything: Demand = -1n;
+const anyDemand: Demand = -1n;
 
 const offsets = new FieldOffsets();
 const laterOffsets = new FieldOffsets();
@@ -160,7 +160,7 @@ export class WaitQueue {
       return verdict !== 'none' && (isStrict || verdict !== 'lacks');
     };
     while (this.#count > 0 && !locks.isTaken(tuple)) {
-      const lane = this.#first(row, bytes, isNext, isStrict ? everything : 0n, blocked);
+      const lane = this.#first(row, bytes, isNext, isStrict ? anyDemand : 0n, blocked);
       if (lane === undefined) return;
       const { head } = lane;
       const verdict = head.service.judge(head, row);
@@ -287,8 +287,8 @@ export class WaitQueue {
   }
 
   /**
-   * The first lane for a tuple that `accepts`. It asks no lane with a `blocked` demand, and those that need more than
-   * the tuple has only if their demand is `strict`.
+   * The first lane that matches a tuple and passes `accepts`. Skips lanes whose demand overlaps `blocked`. Also skips
+   * lanes that need more than the tuple has, unless their demand overlaps `strict`.
    */
   #first(
     row: Row,

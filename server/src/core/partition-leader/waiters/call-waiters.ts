@@ -7,7 +7,7 @@ import { rejectionOfMemory } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
 import { headStartMs } from './reruns.ts';
-import { type Alarm, ownerOf, type TransactionWaiter } from './transaction-waiter.ts';
+import { ownerOf, type TransactionWaiter, type Waker } from './transaction-waiter.ts';
 import type { WaitingTransactions } from './waiting-transactions.ts';
 
 /** A woken transaction keeps its place for this long, in ms. Its reads are valid no longer either. */
@@ -15,7 +15,7 @@ const rerunMsMax = 30_000;
 
 export const runAgain: Answer = { kind: 'rejected', ...describeRejection(rejected('conflict')) };
 
-/** What a woken transaction without a place parks on until it commits or waits again. Only its age identifies it. */
+/** The event that a woken `retry` has committed or waits again. It has no place, so its age identifies it. */
 export function retryOf(space: SpaceId, age: number): string {
   return `retry ${age} in space ${space}`;
 }
@@ -26,7 +26,7 @@ interface Caller {
   readonly age: number;
 }
 
-export class CallWaiters implements Alarm {
+export class CallWaiters implements Waker {
   readonly #context: LeaderContext;
   readonly #waiters: WaitingTransactions;
   /** The calls without an answer, by router and call. */
@@ -60,7 +60,7 @@ export class CallWaiters implements Alarm {
       isSpread,
       group: undefined,
       runMs: 0,
-      alarm: this,
+      waker: this,
     });
     this.#byCall.set(callKey(from, call), waiter);
     this.#callers.set(waiter, { from, call, age });
@@ -99,7 +99,7 @@ export class CallWaiters implements Alarm {
   }
 
   stop(waiter: TransactionWaiter): void {
-    // A resent call has replaced it.
+    // Its call is still open only if a resent call has replaced this waiter.
     this.#answer(waiter);
     this.#context.charges.release(waiter);
     this.#context.parked.unpark(waiter);

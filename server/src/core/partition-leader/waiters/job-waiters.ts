@@ -11,7 +11,7 @@ import { rejectionOfFields } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import { lookupBytes } from '../search/comparison-budget.ts';
-import type { Alarm, TransactionWaiter } from './transaction-waiter.ts';
+import type { TransactionWaiter, Waker } from './transaction-waiter.ts';
 import { rankOfPlace, type WaitingTransactions } from './waiting-transactions.ts';
 
 /** How often the pause before a repeated WAKE doubles. */
@@ -26,7 +26,7 @@ interface Unconfirmed {
   sendings: number;
 }
 
-export class JobWaiters implements Alarm {
+export class JobWaiters implements Waker {
   readonly #context: LeaderContext;
   readonly #waiters: WaitingTransactions;
   /** The waits from before this leadership that are not in the queue yet, the newest first. */
@@ -80,9 +80,10 @@ export class JobWaiters implements Alarm {
 
   #enter(wait: WaitRequest, isInherited: boolean): void {
     const { job, space, need, kept, priority, sinceMs, fairKey, group, runMs, beganMs } = wait;
+    // One entry can change a wait twice.
+    if (this.#waiters.get(space, job.tuple)?.job === job) return;
     const { serial, priority: urgency } = rankOfPlace({
       owner: job.tuple,
-      isJob: true,
       priority,
       sinceMs,
     });
@@ -98,7 +99,7 @@ export class JobWaiters implements Alarm {
       group,
       runMs,
       beganMs,
-      alarm: this,
+      waker: this,
     });
     this.#waiters.enter(waiter, { kept, fairKey, reads: this.#readsOf(wait, isInherited) });
     // Its search would fail, and with it the job.
@@ -133,7 +134,7 @@ export class JobWaiters implements Alarm {
   // Wake-ups
 
   ring(waiter: TransactionWaiter): void {
-    const job = present(waiter.job, 'only the waiter of a job has this alarm');
+    const job = present(waiter.job, 'only the waiter of a job has this waker');
     const wake = { job, againAtMs: 0, sendings: 0 };
     this.#unconfirmed.set(waiter, wake);
     this.#unsent.push(wake);

@@ -21,8 +21,8 @@ interface Batch {
 }
 
 /**
- * One waiter of each change goes ahead, and the others follow when it is back. But if it only waits for the same need
- * again, the change probably means nothing to the others either. Then they run one at a time.
+ * After a change, wakes one waiter first, and the others when it has committed or waits for something else. If it waits
+ * for the same need again, the change probably does not help the others either, so they are woken one per second.
  */
 export class Reruns {
   readonly #wake: (waiter: TransactionWaiter) => void;

@@ -30,7 +30,7 @@ import { type Threshold, thresholdOf } from '../wait-queue/thresholds.ts';
 import { amountOf, matches, withoutBounds } from './needs.ts';
 
 /** Compiling a template costs as much as comparing this many bytes, and its own size. */
-const compileBytes = 16 * rowBytes;
+export const compileBytes: number = 16 * rowBytes;
 /** A waiter keeps its compiled template if that needs at most this many bytes. */
 const keptTemplateBytesMax = 2_048;
 
@@ -40,7 +40,7 @@ export function ownerOf({ owner, isJob }: Pick<Place, 'owner' | 'isJob'>): numbe
 }
 
 /** Tells a transaction to run again. */
-export interface Alarm {
+export interface Waker {
   ring(waiter: TransactionWaiter): void;
   /** The waiter has left. */
   stop(waiter: TransactionWaiter): void;
@@ -62,7 +62,7 @@ export interface WaiterOptions extends Ranked {
   readonly runMs: number;
   /** When its wait began, by the clock of a partition. Default: `sinceMs`. */
   readonly beganMs?: number | undefined;
-  readonly alarm: Alarm;
+  readonly waker: Waker;
 }
 
 interface Compiled {
@@ -82,11 +82,11 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   readonly isSpread: boolean;
   readonly group: number | undefined;
   readonly runMs: number;
-  readonly alarm: Alarm;
+  readonly waker: Waker;
   readonly service: Service;
   /** When it has entered this queue, in monotonic ms. */
   readonly enteredMs: number;
-  /** Only for operators. A run in vain does not begin it again. */
+  /** When its wait began, for listings. A run that ends in the same wait does not reset it. */
   beganMs: number;
   share: FairShare | undefined = undefined;
   lane: Lane | undefined = undefined;
@@ -104,11 +104,11 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   wokenFor: TupleId | undefined = undefined;
   /** Q7: how long it was first at a strict thing before its turn came, in ms. Undefined if that has not happened. */
   firstMs: number | undefined = undefined;
-  /** Q7: set while it only keeps its turn: until when, in monotonic ms. */
+  /** Q7: set if this is a placeholder, which blocks others but is never served. When it expires, in monotonic ms. */
   keepsUntilMs: number | undefined = undefined;
-  /** Q7: the earlier waiters of its transaction that do so. */
+  /** Q7: the placeholders of its transaction in other queues. */
   kept: readonly TransactionWaiter[] | undefined = undefined;
-  /** If it is spread: the sum of the ids that its transaction has last found here. */
+  /** If it is spread: `fingerprintOf` the tuples that its transaction last found here. */
   seen = 0;
   /** Stops to watch its reads. */
   unwatch: (() => void) | undefined = undefined;
@@ -125,7 +125,7 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
     this.isSpread = options.isSpread;
     this.group = options.group;
     this.runMs = options.runMs;
-    this.alarm = options.alarm;
+    this.waker = options.waker;
     this.service = service;
     this.enteredMs = Math.floor(nowMs);
     this.beganMs = options.beganMs ?? options.sinceMs;

@@ -81,7 +81,7 @@ export class Turns implements Service<TransactionWaiter> {
   wake(waiter: TransactionWaiter): void {
     if (waiter.isWoken) return;
     waiter.isWoken = true;
-    waiter.alarm.ring(waiter);
+    waiter.waker.ring(waiter);
   }
 
   // What the wait queue asks

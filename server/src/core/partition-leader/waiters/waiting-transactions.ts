@@ -33,7 +33,11 @@ export interface Visitor extends Contender {
 }
 
 /** The rank of a place. The serial of a call is only known where it waits. */
-export function rankOfPlace({ priority, sinceMs, owner }: Omit<Place, 'need'>): Ranked {
+export function rankOfPlace({
+  priority,
+  sinceMs,
+  owner,
+}: Pick<Place, 'priority' | 'sinceMs' | 'owner'>): Ranked {
   return { priority: amountOf(priority), sinceMs, serial: Math.floor(owner / 256) % 2 ** 36 };
 }
 
@@ -105,8 +109,8 @@ export class WaitingTransactions {
   }
 
   /**
-   * Q7: the waiters with which a transaction keeps its earlier turns. Each lasts twice as long as it took to get them
-   * all. So the thing that is slowest to get is kept long enough, and none is kept idle forever.
+   * Q7: creates placeholders that keep a transaction first in the queues where it was already served. They expire, so
+   * that a resource does not stay idle while the transaction waits for another one.
    */
   #keepTurns(last: TransactionWaiter, needs: readonly Need[]): TransactionWaiter[] {
     const { nowMs } = this.#context;
@@ -163,7 +167,7 @@ export class WaitingTransactions {
     }
     if (waiter.share !== undefined) this.#shares.leave(waiter.share);
     waiter.unwatch?.();
-    waiter.alarm.stop(waiter);
+    waiter.waker.stop(waiter);
     this.#reruns.returned(waiter, isInVain);
   }
 

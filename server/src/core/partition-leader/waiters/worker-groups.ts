@@ -10,8 +10,8 @@ const arrivalMs = 1_000;
 /** Calls that need the reserved tuples wait meanwhile, and time out after 10 s. */
 const arrivalMsMax = 8_000;
 /**
- * While a group is stalled, twice as many of its jobs are woken after each such time, in ms, because no worker may
- * match the first ones any more.
+ * How often a stalled group wakes more jobs, in ms. The number doubles each time, because the remaining workers may
+ * match only later jobs.
  */
 const probeEveryMs = 30_000;
 

@@ -105,7 +105,10 @@ export function claimExists(
 }
 
 /** Whether a take with these options must leave a ready job to a claim that can end it. */
-export function isReserved({ ending, rules }: Job, options: ClaimOptions | undefined): boolean {
+export function needsEndingClaim(
+  { ending, rules }: Job,
+  options: ClaimOptions | undefined,
+): boolean {
   return ending !== undefined && rules.canEnd === true && options?.canEnd !== true;
 }
 
@@ -127,7 +130,7 @@ export function admitsTake(
     const job = state.jobs.of(row);
     if (job.ending === undefined || options?.canEnd === true) continue;
     admitsAll = false;
-    if (!isReserved(job, options))
+    if (!needsEndingClaim(job, options))
       failJob(state, row, { reason: job.ending.reason, isFinal: true });
   }
   return admitsAll;
@@ -254,10 +257,12 @@ export function releaseJob(
   if (isUnstarted && job.claim) state.definitions.refundTake(row, job.claim.claimedAtMs);
   if (!returns(state, row)) return;
   state.tuples.rows.countReturn(row, false);
+  // A release by the handler ends the attempt, so the next claim counts towards the rate, and the job gives up its turn
+  // in a wait queue. Other releases do neither.
+  const isPostponed = job.claim && !isUnstarted && batchMax === undefined;
+  if (isPostponed || retryMs > 0) endWait(state, row);
   endClaim(state, row);
   if (batchMax !== undefined) change(state, row, { failures: { ...job.failures, batchMax } });
-  // A release by the handler ends the attempt, so the next claim counts towards the rate. Other releases do not.
-  const isPostponed = job.claim && !isUnstarted && batchMax === undefined;
   const isStopped = state.jobs.of(row).ending?.hasBegun === false;
   if (job.isResuming && isPostponed && !isStopped) change(state, row, { isResuming: false });
   retry(state, row, retryMs);
@@ -292,6 +297,7 @@ export function failJob(
     attempts: withFailure(job, state.timestampMs, reason),
     isResuming: false,
   });
+  endWait(state, row);
   endClaim(state, row);
   const isOver = isFinal || isExhausted(job, isCrash, crashes, rows.failures(row));
   if (isOver && (job.rules.canEnd !== true || job.ending?.hasBegun)) {
@@ -412,7 +418,6 @@ function returns(state: JobParts, row: Row): boolean {
 }
 
 function endClaim(state: JobParts, row: Row): void {
-  endWait(state, row);
   const job = state.jobs.get(row);
   if (job !== undefined) state.jobs.set(row, unclaimed(job));
 }

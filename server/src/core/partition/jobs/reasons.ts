@@ -7,7 +7,6 @@ export const jobReasons = {
   deleted: 'a client has deleted its key',
   timedOut: 'the claim has timed out',
   damaged: 'its file was damaged, and no replica had a copy',
-  tooLarge: 'with the tuples that its waits have taken, the job would have more than 3 MiB',
   late: (deadlineMs: number | undefined): string =>
     `the job has missed its deadline of ${deadlineMs} ms`,
   lacksKey: (field: string): string =>

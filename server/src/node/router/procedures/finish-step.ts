@@ -27,7 +27,7 @@ export function* finishStep(own: OwnTransaction, { job, wait, sinceMs }: StepDue
   const { priority, hasTimedOut = false } = wait;
   own.place = { owner: job.tuple, isJob: true, priority, sinceMs, need };
   for (; ; own.conflict()) {
-    // The last search must not pass over a match that an earlier waiter may still leave.
+    // After the timeout, do not defer to earlier waiters: they may never take their match.
     const matches = yield* takeMatches(own, need, !hasTimedOut);
     if ('reason' in matches && isConflict(matches)) continue;
     if ('reason' in matches) return matches;

@@ -18,7 +18,7 @@ export function nextPlace(
 ): Place {
   if (last === undefined)
     return { owner: ports.uniqueId(call), isJob: false, sinceMs: nowMs, need, hasTaken };
-  // Q7: it keeps its turns only while it waits for something that will come.
+  // Q7: it keeps an earlier turn only if both resources forbid overtaking.
   const isKept = (other: Need): boolean =>
     need.isStrict === true && other.isStrict === true && !isSameNeed(other, need);
   if (!isKept(last.need) && !isSameNeed(last.need, need)) leave(ports, call, space, last);
@@ -53,8 +53,8 @@ export function partitionsOf(targets: readonly Target[] | Failure): readonly Par
 }
 
 /**
- * Q8: whether a wait watches a read. What the transaction has found with a waiting verb does not matter until it has
- * the rest, unless it was counted in the need.
+ * Q8: whether a change of this read wakes the transaction. A successful `tx.read` or `tx.take` is not watched, because
+ * the transaction still lacks something else. The exception is a take whose tuples count towards the need.
  */
 export function isWatched(read: ReadId, place: Place | undefined): boolean {
   return place === undefined || !read.isNeed || place.hasTaken === true;

@@ -6,7 +6,7 @@ import { toByteString } from '../../../../schema/fields.ts';
 import type { AskWaiters } from '../../../../schema/gen/coordination.ts';
 import type { LeaderContext } from '../../context/leader-context.ts';
 import type { Service } from '../../wait-queue/lane.ts';
-import { type Alarm, TransactionWaiter } from '../../waiters/transaction-waiter.ts';
+import { TransactionWaiter, type Waker } from '../../waiters/transaction-waiter.ts';
 import { WaiterListing } from '../waiter-listing.ts';
 
 const space = 1 as SpaceId;
@@ -24,7 +24,7 @@ function job(id: number, template: string, takes: boolean): TransactionWaiter {
   const options = {
     ...{ space, owner: id, job: { tuple: id as TupleId, revision: 1 as LogIndex } },
     ...{ priority: 0, sinceMs: id, serial: id, need: { template, count: 1, takes } },
-    ...{ isSpread: false, group: 0, runMs: 0, alarm: {} as Alarm },
+    ...{ isSpread: false, group: 0, runMs: 0, waker: {} as Waker },
   };
   return new TransactionWaiter(options, {} as Service, 0);
 }

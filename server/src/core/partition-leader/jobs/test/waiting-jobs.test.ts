@@ -58,3 +58,14 @@ test('the slow searches of one space do not delay the waits of another [10.15]',
   for (let turn = 0; turn < 50; turn++) group.settle();
   t.deepEqual(woken(group), [101]);
 });
+
+test('a job whose wait changes twice in one entry is woken only once [16.3]', (t) => {
+  const group = newGroup();
+  writeTuple(group.state, testSpace, newTuple('approval', 1));
+  for (const _ of [1, 2]) addWait(group, testSpace, 1, { kind: 'actual', value: 1 });
+  group.settle();
+  const [{ job } = t.fail('the job must wait')] = group.state.waits.all();
+  group.leader?.receiveLeader({ kind: 'woken', jobs: [job] });
+  group.pass(6_000);
+  t.deepEqual(woken(group), [1]);
+});
