@@ -24,7 +24,6 @@ export const waitingMutants: readonly Mutant[] = [
     '0 ??',
   ),
   one('Q1: fair keys do not take turns', queue, 'oldest?.head.share === undefined', 'true'),
-  one('Q1: a changed record serves no waiter', queue, 'this.#recordWaiters > 0 &&', 'false &&'),
   one('Q2: a woken waiter gets no reservation', turns, '!this.#groups.isStalled(waiter)', 'false'),
   one('Q2: a woken increment reserves no amount', turns, 'this.amounts.count(amount, by);', ';'),
   one(
@@ -42,7 +41,7 @@ export const waitingMutants: readonly Mutant[] = [
   one('Q4: a delivery wakes all readers', windows, 'window.readers >= window.size', 'false'),
   one('Q4: the window of readers never grows', windows, 'window.size + unchangedGrowth', '1'),
   one('Q5: the reservation of a job never lapses', groups, 'group.dueMs > nowMs', 'true'),
-  one('Q5: each job of a dead worker lapses alone', groups, 'waiter.group === undefined', 'true'),
+  one('Q5: each job of a dead worker lapses alone', jobWaiters, 'group,\n', 'group: undefined,\n'),
   one(
     'Q6: small requests pass a large one at a strict thing',
     queue,

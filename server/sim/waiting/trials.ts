@@ -82,10 +82,21 @@ export const trials: Readonly<Record<string, Trial>> = {
     return !isServed(small);
   },
 
-  'a timeout beats a match that has come in time (A3)': async (site, sleep) => {
-    await site.deliver('seats', 1);
-    const waiter = site.enter(job('waitFor', 'seats', 1, { timeoutMs: 0 }));
+  'a change of their other reads does not wake all waiters (Q8)': async (site, sleep) => {
+    enter(site, 3, job('tx.take', 'seats', 1, { readsNotice: true }));
+    await sleep(500);
+    await site.postNotice();
     await sleep(1_000);
+    return site.running.size > 0;
+  },
+
+  'a timeout beats a match that has come in time (A3)': async (site, sleep) => {
+    // The seat is reserved for the orphan until after the timeout, so only the last search can find it.
+    site.enter(job('tx.take', 'seats', 1, { isOrphan: true, priority: 1 }));
+    await sleep(300);
+    await site.deliver('seats', 1);
+    const waiter = site.enter(job('waitFor', 'seats', 1, { timeoutMs: 200 }));
+    await sleep(2_000);
     return !isServed(waiter);
   },
 };
