@@ -35,6 +35,7 @@ export class SessionlessTake implements Call {
   readonly #number: CallId;
   readonly #sessions: NodeSessions;
   readonly #request: TakeRequest;
+  readonly #beganMs: number;
   readonly #endMs: number;
   /** Undefined while a session is being opened. */
   #running: Running | undefined;
@@ -58,6 +59,7 @@ export class SessionlessTake implements Call {
     this.#number = number;
     this.#sessions = options.sessions;
     this.#request = options.request;
+    this.#beganMs = ports.nowMs() - (options.request.waitedMs ?? 0);
     this.#endMs = ports.nowMs() + options.request.waitMs;
   }
 
@@ -114,6 +116,7 @@ export class SessionlessTake implements Call {
       max,
       min,
       waitMs,
+      waitedMs: this.#ports.nowMs() - this.#beganMs,
       order,
       // The claim must outlast the session, which is not the worker's.
       claim: claim && { ...claim, detached: true },

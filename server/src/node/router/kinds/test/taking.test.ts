@@ -381,6 +381,17 @@ test('a take whose session has ended restarts in another session at once', (t) =
   t.deepEqual(answers[0], []);
 });
 
+test('a take that restarts in another session keeps its place in the queue [16.2]', (t) => {
+  const { bench } = own({ waitMs: Number.POSITIVE_INFINITY });
+  const sent = bench.one('take');
+  bench.clock.advance(600);
+  bench.reply(sent, sent.to, { kind: 'stop', why: 'ended' });
+  const open = bench.one('open-session');
+  const session = idIn(open.to as PartitionId, 10) as SessionId;
+  bench.reply(open, open.to, { kind: 'session-opened', session, leaseMs: 10_000 });
+  t.is(bench.one('take').query.waitedMs, 600);
+});
+
 test('a take whose session ends after its last deadline is answered, and does not restart', (t) => {
   const bench = new RouterBench();
   const { answers } = bench.call(take({ operation: undefined, waitMs: 0 }));
