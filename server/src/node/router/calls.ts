@@ -14,6 +14,7 @@ import { type Arranger, arrangeCall } from './kinds/arrange-call.ts';
 import { changeCall } from './kinds/change-plans.ts';
 import { canonicalKeys, DefinitionsCall, defineCall, GetCall } from './kinds/definition-calls.ts';
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
+import { inspectCall } from './kinds/inspect-call.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
 import { OfferedTake } from './kinds/offered-take.ts';
 import { type Calls, ProcedureCall, type ProcedurePorts, untilFailure } from './kinds/procedure.ts';
@@ -30,6 +31,7 @@ import { OwnTransaction } from './procedures/own-transaction.ts';
 import { createReader, listReaders, removeReader } from './procedures/readers.ts';
 import { deleteSchedule, setSchedule } from './procedures/schedules.ts';
 import { takeAcross } from './procedures/take-across.ts';
+import { listWaitQueues } from './procedures/wait-queues.ts';
 import type {
   AcknowledgeRequest,
   ChangeJobsRequest,
@@ -112,6 +114,10 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       return run(making, untilFailure(listReaders(space)));
     case 'remove-reader':
       return run(making, untilFailure(removeReader(space, request.name)));
+    case 'list-wait-queues':
+      return runRead(making, listWaitQueues(spaces, space, request));
+    case 'inspect':
+      return inspectCall(ports, number, space, request.question);
     case 'reader': {
       const partitions = space
         .everywhere()
@@ -254,7 +260,7 @@ function read(making: Making, request: ReadRequest): Call | Failure {
   });
 }
 
-const holdMerged: Failure = {
+const reservationMerged: Failure = {
   reason: 'CONFLICT',
   message: 'the partition that held the tuples has merged',
 };
@@ -280,10 +286,11 @@ function take(making: Making, request: TakeRequest): Call | Failure {
       space: space.id,
     });
   }
-  const { max, min, claim, partition, order, needsRoom, hold, waitMs } = request;
-  // T12: the hold's partition has merged. Its heir may already have a result for this operation, and would return those
+  const { max, min, claim, partition, order, needsRoom, reservedBy, waitMs } = request;
+  // T12: the reservation's partition has merged. Its heir may already have a result for this operation, and would return those
   // tuples a second time.
-  if (hold !== undefined && !space.lineage.partitions.includes(hold.partition)) return holdMerged;
+  if (reservedBy !== undefined && !space.lineage.partitions.includes(reservedBy.partition))
+    return reservationMerged;
   // Semantics 3.34: these takes must collect matches from all partitions. Others can use the best single offer.
   const wantsAll = min > 1 || (max > 1 && waitMs === 0 && claim === undefined);
   if (wantsAll && partition === undefined && target.partitions.length > 1)
@@ -305,7 +312,7 @@ function take(making: Making, request: TakeRequest): Call | Failure {
     },
     waits: waitMs > 0,
     waitedMs: request.waitedMs,
-    hold,
+    reservedBy,
   });
 }
 

@@ -24,8 +24,10 @@ import {
   type Waiter,
   wholeTuples,
 } from '../wait-queue/lane.ts';
+import { plus } from '../wait-queue/pending-amounts.ts';
 import type { Reservation, WokenWaiter } from '../wait-queue/reservations.ts';
-import { amountOf, matches, plus, withoutBounds } from './needs.ts';
+import { type Threshold, thresholdOf } from '../wait-queue/thresholds.ts';
+import { amountOf, matches, withoutBounds } from './needs.ts';
 
 /** Compiling a template costs as much as comparing this many bytes, and its own size. */
 const compileBytes = 16 * rowBytes;
@@ -58,6 +60,8 @@ export interface WaiterOptions extends Ranked {
   readonly group: number | undefined;
   /** How long its transaction needs to get here after it was woken, in ms, as far as that is known. */
   readonly runMs: number;
+  /** When its wait began, by the clock of a partition. Default: `sinceMs`. */
+  readonly beganMs?: number | undefined;
   readonly alarm: Alarm;
 }
 
@@ -82,6 +86,8 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   readonly service: Service;
   /** When it has entered this queue, in monotonic ms. */
   readonly enteredMs: number;
+  /** Only for operators. A run in vain does not begin it again. */
+  beganMs: number;
   share: FairShare | undefined = undefined;
   lane: Lane | undefined = undefined;
   link: Link<Waiter> | undefined = undefined;
@@ -122,6 +128,11 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
     this.alarm = options.alarm;
     this.service = service;
     this.enteredMs = Math.floor(nowMs);
+    this.beganMs = options.beganMs ?? options.sinceMs;
+  }
+
+  get turn(): number | undefined {
+    return this.share?.turn;
   }
 
   get takes(): boolean {
@@ -143,6 +154,11 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
 
   get demand(): Demand {
     return this.takes ? wholeTuples : this.#compile().demand;
+  }
+
+  /** Undefined if earlier increments of its transaction change what it needs. */
+  get threshold(): Threshold | undefined {
+    return amountOf(this.need?.amount?.earlier) === 0 ? thresholdOf(this.template) : undefined;
   }
 
   accepts(bytes: Uint8Array): boolean {
