@@ -95,7 +95,7 @@ export class Turns implements Service<TransactionWaiter> {
   }
 
   #judgeRecord(waiter: TransactionWaiter, row: Row): Verdict {
-    const { state, locks, reservations } = this.#context;
+    const { state, locks, reservations, waitQueue } = this.#context;
     const tuple = state.tuples.idOf(row);
     const bytes = state.tuples.bytesOf(row);
     if (!waiter.accepts(bytes)) return 'lacks';
@@ -103,11 +103,11 @@ export class Turns implements Service<TransactionWaiter> {
     if (later !== bytes && !waiter.accepts(later)) return 'lacks';
     const intent = state.intents.changerOf(row);
     if (intent !== undefined) locks.releaseAfter(intent, tuple);
-    const isBusy = waiter.isCounted
-      ? this.windows.hasReaders(tuple)
-      : this.windows.isFull(tuple) ||
-        locks.isChanging(tuple) ||
-        reservations.countedOn(tuple).size > 0;
+    // A woken reader can still lack its amount, and a later one with a reservation would then overtake it.
+    const followsReaders = waiter.isCounted || waitQueue.isStrict(row);
+    const isBusy =
+      (followsReaders ? this.windows.hasReaders(tuple) : this.windows.isFull(tuple)) ||
+      (!waiter.isCounted && (locks.isChanging(tuple) || reservations.countedOn(tuple).size > 0));
     return isBusy || intent !== undefined || locks.isTaken(tuple) ? 'busy' : 'fits';
   }
 

@@ -14,7 +14,7 @@ import type { TupleId } from '../../../../base/ids.ts';
 import { agesPerMs, type StateLimits } from '../../../../base/limits.ts';
 import { toByteString } from '../../../../schema/fields.ts';
 import type { Query, Reading, RequestedPart } from '../../../../schema/gen/coordination.ts';
-import type { Command, Place, ReadId } from '../../../../schema/gen/log.ts';
+import type { Command, Need, Place, ReadId } from '../../../../schema/gen/log.ts';
 import type { Merge } from '../../../../schema/gen/map.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
 import {
@@ -447,16 +447,12 @@ test('Q8: a waiting transaction is answered when one of its reads changes [16.1]
   t.deepEqual(answers(here), ['30 committed', '5 CONFLICT']);
 });
 
-/** Lets a call wait to take some tuples. Its number is also its age. */
-function waitFor(
-  group: TestingPartition,
-  call: number,
-  tag: string,
-  count: number,
-  ...reads: ReadId[]
-): Place {
-  const { bytes, start, end } = template(tag);
-  const need = { template: toByteString(bytes.subarray(start, end)), count, takes: true };
+function needOf({ bytes, start, end }: Template, count = 1): Need {
+  return { template: toByteString(bytes.subarray(start, end)), count, takes: true };
+}
+
+/** Lets a call wait. Its number is also its age. */
+function waitFor(group: TestingPartition, call: number, need: Need, ...reads: ReadId[]): Place {
   const place = { owner: call, isJob: false, sinceMs: call, need };
   const wait = { call, space: testSpace, age: call, reads, waits: true, place };
   group.receive(1, { kind: 'validate', ...wait });
@@ -466,8 +462,8 @@ function waitFor(
 test('Q6: a waiter that was woken for one thing does not overtake at another [16.4]', (t) => {
   const here = newGroup(1);
   for (const tag of ['gpu', 'seat']) define(here, tag, { key: [], forbidsOvertaking: true });
-  waitFor(here, 5, 'gpu', 2);
-  const place = waitFor(here, 6, 'seat', 1);
+  waitFor(here, 5, needOf(template('gpu'), 2));
+  const place = waitFor(here, 6, needOf(template('seat')));
   put(here, newTuple('gpu'), newTuple('seat'));
   t.deepEqual(answers(here), ['6 CONFLICT']);
   const transaction = { age: 6, conflicts: 0, changes: [], takes: true, willWait: true, place };
@@ -479,9 +475,25 @@ test('Q6: a waiter that was woken for one thing does not overtake at another [16
   t.deepEqual(counts, [1, 0]);
 });
 
+test('Q4: the readers of a record that forbids overtaking are woken one at a time [16.4]', (t) => {
+  const here = newGroup(1);
+  define(here, 'account', { isUnique: true, forbidsOvertaking: true });
+  const [place] = [1, 2, 2, 1].map((amount, at) =>
+    waitFor(here, 5 + at, { ...needOf(template('account', 'a', range(amount))), takes: false }),
+  );
+  put(here, newTuple('account', 'a', 4));
+  t.deepEqual(answers(here), ['5 CONFLICT']);
+  const parts = [part(here, [setting(3)])];
+  const change = { kind: 'commit', space: testSpace, age: 5, parts, place } as const;
+  here.receive(1, mutate(here, undefined, change, { call: 20 }));
+  here.settle();
+  // The third reader will lack its amount, and the last one must not get a reservation meanwhile.
+  t.deepEqual(answers(here), ['20 committed', '6 CONFLICT']);
+});
+
 test('Q8: a change wakes a waiter although the one before it was woken already [16.1]', (t) => {
   const [here] = newPair();
-  for (const call of [5, 6]) waitFor(here, call, 'seat', 1, checkOf(here));
+  for (const call of [5, 6]) waitFor(here, call, needOf(template('seat')), checkOf(here));
   commit(here, 20, part(here, [writing(newTuple('seat'))]));
   t.deepEqual(answers(here), ['20 committed', '5 CONFLICT']);
   commit(here, 30, part(here, [setting(1)]));
