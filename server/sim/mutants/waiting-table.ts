@@ -23,9 +23,14 @@ export const waitingMutants: readonly Mutant[] = [
     'place?.sinceMs ??',
     '0 ??',
   ),
-  one('Q1: fair keys do not take turns', queue, 'oldest?.head.share === undefined', 'true'),
+  one('Q1: fair keys do not take turns', transactions, 'entering.fairKey !== undefined', 'false'),
   one('Q2: a woken waiter gets no reservation', turns, '!this.#groups.isStalled(waiter)', 'false'),
-  one('Q2: a woken increment reserves no amount', turns, 'this.amounts.count(amount, by);', ';'),
+  one(
+    'Q2: a woken increment reserves no amount',
+    turns,
+    'this.#context.amounts.count(amount, by);',
+    ';',
+  ),
   one(
     'Q3: a newcomer passes the waiters of a record',
     transactions,

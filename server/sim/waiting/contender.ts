@@ -182,9 +182,10 @@ export class Contender {
       waiter.placedMs = Math.min(waiter.placedMs, calls.nowMs);
       this.#waits();
       const wait = commitOf(space, { ...run, changes: [], place: why.place });
-      while (outcomeOf(await this.#wait({ ...wait, waitMs: Infinity })) !== 'CONFLICT')
+      while (outcomeOf(await this.#wait({ ...wait, waitMs: Infinity })) !== 'CONFLICT') {
         if (this.#isCancelled) return false;
-        else await this.#failed();
+        await this.#failed();
+      }
     }
     return false;
   }

@@ -24,8 +24,10 @@ export const trials: Readonly<Record<string, Trial>> = {
     enter(site, 4, job('tx.take', 'seats', 1, { team: 1 }));
     await sleep(500);
     const later = enter(site, 2, job('tx.take', 'seats', 1, { team: 2 }));
-    for (let seats = 0; seats < 4; seats += 1)
-      await sleep(400).then(() => site.deliver('seats', 1));
+    for (let seats = 0; seats < 4; seats += 1) {
+      await sleep(400);
+      await site.deliver('seats', 1);
+    }
     await sleep(400);
     return !later.every(isServed);
   },
@@ -65,10 +67,7 @@ export const trials: Readonly<Record<string, Trial>> = {
     return !isServed(living);
   },
 
-  'a job does not keep its turn at a strict thing, or keeps it too long (Q7)': async (
-    site,
-    sleep,
-  ) => {
+  'a job keeps its turn too briefly or too long (Q7)': async (site, sleep) => {
     const wants = [...job('tx.read', 'gpus', 2).wants, ...job('tx.take', 'licences').wants];
     site.enter({ isJob: true, wants, priority: 1 });
     const small = site.enter(job('tx.increment', 'gpus'));
