@@ -142,6 +142,11 @@ export class Machines {
     });
   }
 
+  /** Whether a node has begun to stop, and has not ended yet. */
+  isStopping(node: ClusterNode): boolean {
+    return node.alive && this.#stopping.get(node) === node.lives;
+  }
+
   /** Ends the gateway of a node and discards its router's state. */
   killGateway(node: ClusterNode, downMs: number): void {
     if (!this.#gateways.close(node)) return;

@@ -298,6 +298,7 @@ export class ClusterWorld {
     this.#knownFaults = record.faultCount;
     const isHindered = (node: ClusterNode): boolean =>
       node.isPaused ||
+      this.machines.isStopping(node) ||
       node.disk.isHung ||
       Number.isFinite(node.disk.capacityBytes) ||
       cluster.nodes.some((other) => cluster.isCut(node, other));
