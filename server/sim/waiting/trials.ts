@@ -24,8 +24,10 @@ export const trials: Readonly<Record<string, Trial>> = {
     enter(site, 4, job('tx.take', 'seats', 1, { team: 1 }));
     await sleep(500);
     const later = enter(site, 2, job('tx.take', 'seats', 1, { team: 2 }));
-    for (let seats = 0; seats < 4; seats += 1)
-      await sleep(400).then(() => site.deliver('seats', 1));
+    for (let seats = 0; seats < 4; seats += 1) {
+      await sleep(400);
+      await site.deliver('seats', 1);
+    }
     await sleep(400);
     return !later.every(isServed);
   },
@@ -65,10 +67,7 @@ export const trials: Readonly<Record<string, Trial>> = {
     return !isServed(living);
   },
 
-  'a job does not keep its turn at a strict thing, or keeps it too long (Q7)': async (
-    site,
-    sleep,
-  ) => {
+  'a job keeps its turn too briefly or too long (Q7)': async (site, sleep) => {
     const wants = [...job('tx.read', 'gpus', 2).wants, ...job('tx.take', 'licences').wants];
     site.enter({ isJob: true, wants, priority: 1 });
     const small = site.enter(job('tx.increment', 'gpus'));
@@ -82,10 +81,21 @@ export const trials: Readonly<Record<string, Trial>> = {
     return !isServed(small);
   },
 
-  'a timeout beats a match that has come in time (A3)': async (site, sleep) => {
-    await site.deliver('seats', 1);
-    const waiter = site.enter(job('waitFor', 'seats', 1, { timeoutMs: 0 }));
+  'a change of their other reads does not wake all waiters (Q8)': async (site, sleep) => {
+    enter(site, 3, job('tx.take', 'seats', 1, { readsNotice: true }));
+    await sleep(500);
+    await site.postNotice();
     await sleep(1_000);
+    return site.running.size > 0;
+  },
+
+  'a timeout beats a match that has come in time (A3)': async (site, sleep) => {
+    // The seat is reserved for the orphan until after the timeout, so only the last search can find it.
+    site.enter(job('tx.take', 'seats', 1, { isOrphan: true, priority: 1 }));
+    await sleep(300);
+    await site.deliver('seats', 1);
+    const waiter = site.enter(job('waitFor', 'seats', 1, { timeoutMs: 200 }));
+    await sleep(2_000);
     return !isServed(waiter);
   },
 };
