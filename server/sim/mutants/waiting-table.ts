@@ -34,8 +34,8 @@ export const waitingMutants: readonly Mutant[] = [
   one(
     'Q3: a newcomer passes the waiters of a record',
     transactions,
-    'isPromised(visitor, row, template, earlier) {',
-    'isPromised(visitor, row, template, earlier) { return false;',
+    'isPromised(visitor, row, wish) {',
+    'isPromised(visitor, row, wish) { return false;',
   ),
   one(
     'Q3: an earlier waiter leaves a later one its reservation',

@@ -35,7 +35,7 @@ test('the cursor of a page is rejected for any other query [3.40]', async (t) =>
   const next = { orderBy: 1, cursor };
   const same = await space.readPage(users, {
     ...next,
-    states: ['dead', 'delayed', 'claimed', 'ready'],
+    states: ['dead', 'waiting', 'delayed', 'claimed', 'ready'],
   });
   t.is(same.tuples.length, 3);
   const others = {

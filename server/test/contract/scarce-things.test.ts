@@ -2,6 +2,7 @@
 import { t as m, metaOf, type Space, type Transaction, templateBytes } from '@tuplet/client';
 import test from 'ava';
 import { present } from '../../src/base/assert.ts';
+import type { TupleId } from '../../src/base/ids.ts';
 import { decodePlace, encodePlace } from '../../src/edge/api/check-codec.ts';
 import type { Place } from '../../src/schema/gen/log.ts';
 import { methods } from '../gateway/client.ts';
@@ -343,7 +344,8 @@ test('a made-up place is rejected, or at worst delays the waiters of its own spa
     await market.join('call');
     const job = await market.space.read(['order', 'job', m.rest], { states: ['waiting'] });
     const { need } = real;
-    const amount = { field: 2, delta: -1, earlier: 0 };
+    const amount = { field: 2, delta: -1 };
+    const earlier = [{ tuple: 1 as TupleId, field: 2, delta: Number.NaN }];
     const forgeries: readonly Partial<Place>[] = [
       { owner: metaOf(job)?.id ?? 0, isJob: true },
       { owner: metaOf(job)?.id ?? 0 },
@@ -357,7 +359,7 @@ test('a made-up place is rejected, or at worst delays the waiters of its own spa
       { need: { ...need, amount } },
       { need: { ...need, takes: false, amount: { ...amount, field: 200 } } },
       { need: { ...need, takes: false, amount: { ...amount, delta: 'one' } } },
-      { need: { ...need, takes: false, amount: { ...amount, delta: 1e308, earlier: Number.NaN } } },
+      { need: { ...need, takes: false, amount: { ...amount, delta: 1e308, earlier } } },
       { kept: [need, need] },
     ];
     const places = forgeries.map((each, at) => encodePlace({ ...real, owner: at + 1, ...each }));

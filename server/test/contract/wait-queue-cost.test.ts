@@ -120,7 +120,8 @@ async function openShop(
   name: string,
   { jobs, supply }: Partial<Crowd> = {},
 ): Promise<Space> {
-  await house.client.admin.createSpace(name);
+  // A commit across partitions needs more entries, so the tags of all shops must be in the same ones.
+  await house.client.admin.createSpace(name, { like: 'default' });
   const space = house.client.space(name);
   if (isCounted || supply) await space.define('stock', { key: 1, unique: isCounted, ...supply });
   if (jobs) await space.define('order', jobs);

@@ -105,7 +105,6 @@ class Driver {
   /** The client of all workers. The first worker after a kill connects a new one. */
   #workerClient: Client | undefined;
   #running: Running[] = [];
-  #hasSplit = false;
   /** The tuples of the jobs when they were last read. */
   #stored: readonly JobTuple[] = [];
   #splits = 0;
@@ -162,7 +161,6 @@ class Driver {
       case 'killWorkers':
         return running && this.killWorkers();
       case 'split':
-        this.#hasSplit = true;
         return this.#split();
       case 'restartServer':
         return this.#restartServer();
@@ -180,10 +178,6 @@ class Driver {
   async compareTuples(): Promise<string> {
     const { model } = this;
     const tuples = await this.#read();
-    // Only the server knows which reads were in the partition that has split.
-    if (this.#hasSplit)
-      model.loseReads(model.jobs.filter((job) => this.#meta(job)?.state === 'ready'));
-    this.#hasSplit = false;
     const numbers = (tag: string) => tuples.filter(([its]) => its === tag).map((one) => one.at(-1));
     const actual = this.#stored.map((tuple) => {
       const { state, failures } = metaOf(tuple) ?? {};
@@ -232,7 +226,6 @@ class Driver {
 
   async #restartServer(): Promise<Affected> {
     await this.#server.restart();
-    this.model.loseReads(this.model.jobs);
     const restartedMs = performance.now();
     // A worker that is closed while it has no stream keeps its jobs until its lease ends.
     for (const { worker } of this.#running) await worker.connectedAfter(restartedMs);
@@ -402,7 +395,6 @@ class Driver {
   async #transact(number: number, tenant: string, how: Transacting): Promise<Affected> {
     const { model } = this;
     const error = expectedErrors[how];
-    const allowed = model.takeable(tenant);
     let job: Job | undefined;
     const change = async (tx: Transaction): Promise<void> => {
       const found = await tx.takeIfExists(['job', tenant, t.rest]);
@@ -421,6 +413,7 @@ class Driver {
       how === 'backUp' ? backedUp(this.#client, 'jobs') : undefined,
       succeeds(this.#space.transact(change), error),
     ]);
+    const allowed = model.takeable(tenant, job);
     // A failed condition is reported without a check of the job's deadline.
     ok(
       job ? allowed.includes(job) || (error && job.ending) : allowed.length === 0,
@@ -441,7 +434,7 @@ class Driver {
     const { page, priority, isLarge, isDelayed, hasLease, debounces } = job;
     const version = { tenant, page, priority, isLarge, isDelayed, hasLease, debounces };
     if (isDone) model.transact(number, job, { ...version, isUrgent: true });
-    // The hold of a failed transaction must free its slot for the other jobs.
+    // The reservation of a failed transaction must free its slot for the other jobs.
     return isDone ? [job] : model.jobs;
   }
 

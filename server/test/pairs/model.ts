@@ -211,13 +211,19 @@ export class Model {
     return true;
   }
 
-  /** Semantics 15.10: the jobs of a tenant that a transaction can take next. */
-  takeable(tenant: string): Job[] {
-    const isOpen = ({ ending, deadlineMs = Infinity }: Job) => !ending && deadlineMs > this.#nowMs;
-    return this.#next(
-      false,
-      this.jobs.filter((job) => job.tenant === tenant && isOpen(job)),
-    );
+  /**
+   * Semantics 15.10: the jobs of a tenant that a transaction can take next. The ending ones before `found` become dead
+   * (5.27).
+   */
+  takeable(tenant: string, found: Job | undefined): Job[] {
+    const isWanted = (job: Job) => job.tenant === tenant && !(job.ending && job.hadOnDead);
+    for (;;) {
+      const allowed = this.#next(false, this.jobs.filter(isWanted));
+      const ending = allowed.find((job) => job.ending);
+      if (ending === undefined || allowed.some((job) => job === found)) return allowed;
+      this.#fail(ending, 'errors', 'never');
+      this.#settle();
+    }
   }
 
   /** A transaction takes a job, writes it again, and pays. Only a record keeps its place (15.5). */
@@ -262,13 +268,6 @@ export class Model {
   killWorkers(): void {
     for (const job of this.jobs) if (job.claim !== undefined) this.#fail(job, 'crashes');
     this.#settle();
-  }
-
-  /** Semantics 15.3: with a new leader, the transactions in which these jobs wait run again. */
-  loseReads(jobs: readonly Job[]): void {
-    for (const job of jobs)
-      if (job.wait?.name === 'takeSignal')
-        Object.assign(job, { wait: undefined, dueMs: undefined });
   }
 
   stop(jobs: readonly Job[]): void {

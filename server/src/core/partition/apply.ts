@@ -47,6 +47,7 @@ import {
   handTuple,
   keepOrigin,
   loseClaim,
+  reorderWaits,
   returnTuples,
   waitAgain,
   waitExists,
@@ -112,6 +113,9 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
       return { kind: 'done' };
     case 'wait-again': // A3
       waitAgain(state, command);
+      return { kind: 'done' };
+    case 'reorder-waits':
+      reorderWaits(state, command.tuples);
       return { kind: 'done' };
     case 'bury':
       buryJobs(state, command.tuples);

@@ -61,6 +61,7 @@ export function callWork(state: GridParts, command: Command): number {
     case 'reader':
     case 'receipt':
     case 'remove-done':
+    case 'reorder-waits':
     case 'wake':
       return 0;
     // The leader has limited the size of a child.

@@ -185,8 +185,10 @@ const unknownSpace: Failure = {
 };
 
 function needsOfPlace(place: Place): Bits {
+  // Only a worker gets the place of a job. Others could use it to end the job's turn.
+  const forJob = place.isJob ? takes : 0;
   return allNeeds(place).reduce((bits, need) => {
     if (need.amount !== undefined) return bits | needsOfChange.increment;
     return bits | (need.takes ? takes : reads);
-  }, 0);
+  }, forJob);
 }

@@ -22,8 +22,8 @@ export const readsMax: number = 16 * manyMax;
  * in the space.
  */
 export const transactionTemplateBytesMax: number = 64 * 1_024;
-/** The templates of all its needs, and some numbers. */
-const placeBytesMax = (1 + keptNeedsMax) * (transactionTemplateBytesMax + 128);
+/** The template and the earlier increments of each need. */
+const placeBytesMax = (1 + keptNeedsMax) * (transactionTemplateBytesMax + 32 * manyMax);
 
 export function encodeCheck(reads: readonly ReadId[] | undefined): Uint8Array | undefined {
   return reads && encodeMessage(writeCheck, { reads });
@@ -70,7 +70,8 @@ export function decodePlace(bytes: Uint8Array, field: string): Place | undefined
 
 function isValid({ template, count, takes, amount }: Need): boolean {
   if (template.length > transactionTemplateBytesMax || (!takes && count > 1)) return false;
-  return amount === undefined || (!takes && isNumber(amount.delta) && isNumber(amount.earlier));
+  if (amount === undefined) return true;
+  return !takes && [amount, ...(amount.earlier ?? [])].every(({ delta }) => isNumber(delta));
 }
 
 /** NaN has no order. */

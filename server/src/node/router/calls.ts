@@ -43,7 +43,7 @@ import type {
 } from './request.ts';
 import { noSuchId, type RoutedSpace, type SpaceDirectory } from './routing.ts';
 import { commitCall } from './transactions/commit.ts';
-import { endUnwatchedReads, TransactionRead } from './transactions/transaction-read.ts';
+import { TransactionRead } from './transactions/transaction-read.ts';
 
 /** Everything that is needed to create a call. */
 export interface CallMaker {
@@ -99,8 +99,6 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       return new WatchClaimCall(ports, number, holders, claim);
     }
     case 'settle':
-      for (const { outcome } of request.items)
-        if (outcome.kind === 'wait') endUnwatchedReads(ports, number, space.id, outcome);
       return changeCall(maker, number, { request, space, operation });
     case 'finish-step':
       return run(making, finishStep(ownTransaction(making), request.due));

@@ -258,6 +258,7 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
   }),
   wake: fc.record({ kind: fc.constant('wake' as const), jobs: fc.array(job, { maxLength: 3 }) }),
   'wait-again': fc.record({ kind: fc.constant('wait-again' as const), job }),
+  'reorder-waits': fc.record({ kind: fc.constant('reorder-waits' as const), tuples }),
   bury: fc.record({ kind: fc.constant('bury' as const), tuples }),
   'set-clock': fc.record({ kind: fc.constant('set-clock' as const), toMs: as<TimestampMs>(wide) }),
   'keep-done': fc.record({

@@ -12,6 +12,7 @@ import { describeRejection, type RequestRejection } from '../../../schema/reject
 import { type Conflict, needsCheck, needsIndex } from '../../partition/grid/define.ts';
 import {
   areEqual,
+  changesOrder,
   definitionBytes,
   hasKeyOf,
   isPlain,
@@ -23,6 +24,7 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import { isDropped, lackOfRoom, spaceDropped } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { isCopy } from '../context/own-definitions.ts';
+import { reorderWaits } from '../jobs/reorder-waits.ts';
 
 /** Routers of all versions search the message for this text, and then merge the tag. Do not reword it. */
 export const notMerged = 'because their partitions could not merge';
@@ -116,20 +118,21 @@ export class DefineCalls {
 
   #log(asked: Asked, definition: Definition, isPreparation: boolean): void {
     const { space } = asked.message;
+    const { definitions, tuples } = this.#context.state;
+    const replaced = definitions.overlapping(space, definition).map((each) => each.definition);
+    const finish = (answer: Answer): void => {
+      this.#answer(asked, answer);
+      this.#next();
+    };
+    const succeed = (): void => finish({ kind: 'definitions', definitions: [] });
     this.#context.isDefining = true;
     this.#context.propose({ kind: 'define', space, definition, isPreparation }, (outcome) => {
-      if (outcome.kind === 'prepared') {
-        this.#log(asked, definition, !outcome.isComplete);
-        return;
-      }
-      if (outcome.kind === 'conflict')
-        this.#answer(asked, contradicted(definition, outcome.conflict));
-      else
-        this.#answer(
-          asked,
-          outcome.kind === 'done' ? { kind: 'definitions', definitions: [] } : spaceDropped,
-        );
-      this.#next();
+      if (outcome.kind === 'prepared') this.#log(asked, definition, !outcome.isComplete);
+      else if (outcome.kind === 'conflict') finish(contradicted(definition, outcome.conflict));
+      else if (outcome.kind !== 'done') finish(spaceDropped);
+      else if (tuples.counts(space).waiting > 0 && changesOrder(replaced, definition))
+        reorderWaits(this.#context, space, definition, succeed);
+      else succeed();
     });
   }
 

@@ -1,12 +1,5 @@
 /** Walks over the waiters of a leader in slices, like a search over tuples, and sums them up by the thing that they want. */
-import {
-  compileTemplate,
-  encodeTemplate,
-  fixedValue,
-  floatOf,
-  matching,
-  type Template,
-} from '@tuplet/proto';
+import { fixedValue, floatOf, matching, type Template } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import { listedBytesMax, listingBytesMax } from '../../../base/limits.ts';
 import { type ByteString, toByteString } from '../../../schema/fields.ts';
@@ -19,6 +12,7 @@ import type {
 import { templateOf } from '../../partition/jobs/wait-table.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
+import { everything } from '../search/conditions.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import type { Takes } from '../tuples/takes.ts';
 import type { Waiter } from '../wait-queue/lane.ts';
@@ -35,8 +29,6 @@ const thingsMax = 500;
 const knownTemplatesMax = 4_096;
 /** A listing compiles templates for at most this cost, in bytes: 100,000 small ones, in about half a second. */
 const compiledBytesMax = 100_000 * compileBytes;
-
-const everything = compileTemplate(encodeTemplate([{ matchers: [], rest: true }])) as Template;
 
 /** The parts of a leader that have waiters. */
 export interface WaiterSources {

@@ -2,6 +2,8 @@
 import {
   type CompiledMatcher,
   type CompiledPattern,
+  compileTemplate,
+  encodeTemplate,
   type FieldPath,
   fieldPaths,
   fixedValue,
@@ -10,6 +12,7 @@ import {
   keyOfStored,
   type Run,
   StoredTag,
+  type Template,
   Writer,
   writeKey,
 } from '@tuplet/proto';
@@ -110,6 +113,11 @@ export function hashesFor(equalities: readonly Equality[], { fields, salt }: Tup
   extend(0);
   return hashes.length === 1 ? hashes : [...new Set(hashes)];
 }
+
+/** Matches every tuple. */
+export const everything = compileTemplate(
+  encodeTemplate([{ matchers: [], rest: true }]),
+) as Template;
 
 /** The key encodings of the tags that an alternative can match. Undefined if it does not name them. */
 export function tagKeys({

@@ -1,15 +1,27 @@
 /** Keeps the increments of a commit from passing the waiters of their records (protocol Q3, Q6). */
-import { decodeValue, type Template } from '@tuplet/proto';
+import { decodeValue } from '@tuplet/proto';
+import { groupBy } from '../../../base/group-by.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
-import type { IncrementAction, PartChange, StoredRejection } from '../../../schema/gen/log.ts';
+import type {
+  EarlierIncrement,
+  IncrementAction,
+  PartChange,
+  StoredRejection,
+} from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { demandAt, demandOf } from '../wait-queue/lane.ts';
-import { type Amount, plus } from '../wait-queue/pending-amounts.ts';
+import { demandOfIncrement } from '../wait-queue/lane.ts';
+import type { Amount } from '../wait-queue/pending-amounts.ts';
 import { aheadOf, type Reservation } from '../wait-queue/reservations.ts';
-import { amountOf, matches, namesStrictTag, withoutBounds } from '../waiters/needs.ts';
-import type { Visitor, WaitingTransactions } from '../waiters/waiting-transactions.ts';
+import {
+  afterEarlier,
+  amountOf,
+  matches,
+  namesStrictTag,
+  withoutAmounts,
+} from '../waiters/needs.ts';
+import type { Visitor, WaitingTransactions, Wish } from '../waiters/waiting-transactions.ts';
 
 export class Increments {
   readonly #context: LeaderContext;
@@ -23,8 +35,8 @@ export class Increments {
   /** Of several matching records, a waiting increment should choose one that is not promised to others. */
   preferenceOf(visitor: Visitor): ((row: Row, action: IncrementAction) => boolean) | undefined {
     if (!this.#hasRivals) return undefined;
-    return (row, { willWait, template }) =>
-      !willWait || !this.#waiters.isPromised(visitor, row, template);
+    return (row, action) =>
+      !action.willWait || !this.#waiters.isPromised(visitor, row, wishOf(action));
   }
 
   /** Why planned changes must fail, or the reservation that they must wait for. Undefined if they can go on. */
@@ -36,22 +48,22 @@ export class Increments {
     if (!this.#hasRivals) return undefined;
     const { state, waitQueue, reservations } = this.#context;
     const waiters = this.#waiters;
-    const sums = new Map<string, number>();
-    for (const { action, target, position } of changes) {
+    const earlier = new Map<TupleId, EarlierIncrement[]>();
+    for (const [at, { action, target, position }] of changes.entries()) {
       if (action.kind !== 'increment' || target === undefined) continue;
-      const { template, field, willWait } = action;
       const row = state.tuples.rowOf(target);
-      const earlier = { field, delta: sums.get(`${target} ${field}`) ?? 0 };
-      sums.set(`${target} ${field}`, earlier.delta + deltaOf(action));
-      if (willWait) {
-        if (!waiters.isPromised(visitor, row, template, earlier)) continue;
-        return { ...mustWait(this.#context, space, template, earlier.delta), position };
+      const wish = wishOf(action, earlier.get(target));
+      earlier.set(target, [...(wish.earlier ?? []), incrementOf(target, action)]);
+      if (action.willWait) {
+        if (!waiters.isPromised(visitor, row, wish)) continue;
+        const before = incrementsBefore(this.#context, action, changes.slice(0, at));
+        return { ...mustWait(this.#context, space, action, before), position };
       }
       // As with `TryAcquire` of a fair semaphore.
-      const demand = waitQueue.isStrict(row) && usesUp(action) ? demandOf(template) : 0n;
-      if (demand !== 0n && waiters.isKeptFrom(visitor, row, demand))
+      const isStrict = wish.demand !== 0n && waitQueue.isStrict(row);
+      if (isStrict && waiters.isKeptFrom(visitor, row, wish.demand))
         return { ...rejected('no-match'), position };
-      if (!waiters.hasRoom(visitor, row, template, earlier))
+      if (!waiters.hasRoom(visitor, row, wish))
         return [...reservations.countedOn(target)].find(aheadOf({ ...visitor, isQueued: true }));
     }
     return undefined;
@@ -62,10 +74,13 @@ export class Increments {
   }
 }
 
-/** Whether an increment moves its field towards a bound of its own template. */
-function usesUp(action: IncrementAction): boolean {
-  const side = demandAt(action.field, deltaOf(action) < 0 ? 'lower' : 'upper');
-  return (demandOf(action.template) & side) !== 0n;
+function wishOf(action: IncrementAction, earlier?: readonly EarlierIncrement[]): Wish {
+  const { template, field } = action;
+  return { template, demand: demandOfIncrement(template, field, deltaOf(action)), earlier };
+}
+
+function incrementOf(tuple: TupleId, { field, delta }: IncrementAction): EarlierIncrement {
+  return { tuple, field, delta: decodeValue(delta) };
 }
 
 function deltaOf({ delta }: IncrementAction): number {
@@ -81,35 +96,56 @@ export function amountsOf(changes: readonly PartChange[], reserved?: TupleId): A
   return amounts;
 }
 
+/** A planned increment of a stored record. */
+interface Planned extends EarlierIncrement {
+  readonly position: number;
+}
+
+/** The increments among these changes whose records another increment could use. */
+function incrementsBefore(
+  { state: { tuples } }: LeaderContext,
+  { template, field }: IncrementAction,
+  changes: readonly PartChange[],
+): Planned[] {
+  const all = changes.flatMap(({ action, target, position }) =>
+    action.kind === 'increment' && target ? { ...incrementOf(target, action), position } : [],
+  );
+  return [...groupBy(all, ({ tuple }) => tuple)].flatMap(([tuple, own]) => {
+    const records = withoutAmounts(
+      template,
+      field,
+      own.map((each) => each.field),
+    );
+    return tuples.matches(tuples.rowOf(tuple), records) ? own : [];
+  });
+}
+
 /** Its values tell the router what the transaction needs. */
 function mustWait(
   { state, ports }: LeaderContext,
   space: SpaceId,
-  template: Template,
-  earlier: number,
+  { template }: IncrementAction,
+  earlier: readonly Planned[],
 ): StoredRejection {
   const isStrict = namesStrictTag(state, space, template);
-  return rejected('must-wait', ports.timestampMs(), Number(isStrict), earlier);
+  const targets = earlier.flatMap(({ position, tuple }) => [position, tuple]);
+  return rejected('must-wait', ports.timestampMs(), Number(isStrict), ...targets);
 }
 
 /** Why an increment without a match fails. `before` are the planned changes that precede it, and `drafts` their rows. */
 export function rejectionWithoutMatch(
   context: LeaderContext,
   space: SpaceId,
-  { template, field, willWait }: IncrementAction,
+  action: IncrementAction,
   before: readonly PartChange[],
   drafts: readonly { readonly row: Row }[],
 ): StoredRejection {
-  if (!willWait) return rejected('no-match');
+  if (!action.willWait) return rejected('no-match');
   const { tuples } = context.state;
-  const unbounded = withoutBounds(template);
-  const own = drafts.find(({ row }) => row !== noRow && tuples.matches(row, unbounded))?.row;
-  if (own === undefined) return mustWait(context, space, template, 0);
-  const earlier = amountsOf(before)
-    .filter((amount) => amount.tuple === tuples.idOf(own) && amount.field === field)
-    .reduce((sum, { delta }) => sum + delta, 0);
+  const earlier = incrementsBefore(context, action, before);
+  const wouldServe = ({ row }: { readonly row: Row }): boolean =>
+    row !== noRow &&
+    matches(action.template, afterEarlier(earlier, tuples.idOf(row), tuples.bytesOf(row)));
   // If other changes of the transaction break the condition, no wait can help.
-  return matches(template, plus(tuples.bytesOf(own), field, earlier))
-    ? rejected('no-match')
-    : mustWait(context, space, template, earlier);
+  return drafts.some(wouldServe) ? rejected('no-match') : mustWait(context, space, action, earlier);
 }

@@ -1,12 +1,5 @@
 /** Answers the reads of a transaction as if its changes were made, and remembers what each one depends on. */
-import {
-  compileTemplate,
-  encodeTemplate,
-  FieldOffsets,
-  hash32,
-  keyOf,
-  type Template,
-} from '@tuplet/proto';
+import { FieldOffsets, hash32, keyOf, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import {
   type CallId,
@@ -47,6 +40,7 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
 import { type OpenRead, type ReadSet, useOf } from '../context/open-reads.ts';
 import { countAnswerRow, rowBytes } from '../search/comparison-budget.ts';
+import { everything } from '../search/conditions.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import type { RowFilter } from '../search/walk.ts';
@@ -54,6 +48,7 @@ import { Finder, type Found as Finding } from '../tuples/finder.ts';
 import { rankOf } from '../tuples/rank.ts';
 import { type KeyedRow, knownCount, lookUp } from '../tuples/reads.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
+import { demandOf } from '../wait-queue/lane.ts';
 import { aheadOf, noScope, type Reservation, type Scope } from '../wait-queue/reservations.ts';
 import { namesStrictTag, withoutBounds } from '../waiters/needs.ts';
 import { fingerprintOf } from '../waiters/waiter-searches.ts';
@@ -74,7 +69,6 @@ const buildPauseMs = 20;
 const addedCounter = countersMax - 2 ** 20;
 
 const offsets = new FieldOffsets();
-const everything = compileTemplate(encodeTemplate([{ matchers: [], rest: true }])) as Template;
 const nothing: ReadSet = { ...noScope, absent: [] };
 
 /** A read on its way to an answer. */
@@ -294,7 +288,7 @@ export class TransactionReads {
     const isPromised = (row: Row): boolean =>
       canQueue === true &&
       this.#waiters.count > 0 &&
-      this.#waiters.isPromised(call.visitor, row, template);
+      this.#waiters.isPromised(call.visitor, row, { template, demand: demandOf(template) });
     // With an order, it must not get a later match instead.
     const filter = (row: Row): boolean =>
       order !== undefined || !canQueue || !this.#isMatch(row, template) || !isPromised(row);
@@ -482,13 +476,8 @@ export class TransactionReads {
 
   /** Runs a search that can find the tuples which are reserved for its own transaction. */
   #withOwnReservation<Result>({ visitor }: PendingRead, search: () => Result): Result {
-    const { locks, reservations } = this.#context;
     const own = visitor.waiter?.reservation;
-    if (own?.taken === undefined) return search();
-    locks.leave(own, own.taken);
-    const result = search();
-    reservations.lock(own);
-    return result;
+    return own?.taken ? this.#context.locks.without(own, own.taken, search) : search();
   }
 
   /**

@@ -26,17 +26,18 @@ export interface Service<W extends Waiter = Waiter> {
 }
 
 /**
- * What a waiter uses up: whole tuples, or the numbers that its template bounds on one side. Waiters compete if their
+ * What a waiter uses up: whole tuples, or some numbers of a record, each in one direction. Waiters compete if their
  * demands share a bit, so one that refills a record never stands behind one that empties it.
  */
 export type Demand = bigint;
 
 export const wholeTuples: Demand = 1n;
 
-export function demandAt(field: number, side: 'lower' | 'upper'): Demand {
+function demandAt(field: number, side: 'lower' | 'upper'): Demand {
   return (side === 'lower' ? 2n : 4n) << BigInt(2 * field);
 }
 
+/** A reader may use up every number that its template bounds on one side. */
 export function demandOf({ alternatives }: Template): Demand {
   let demand = 0n;
   for (const { matchers } of alternatives)
@@ -45,6 +46,20 @@ export function demandOf({ alternatives }: Template): Demand {
       if (side !== undefined) demand |= demandAt(field, side);
     }
   return demand;
+}
+
+/** An increment uses up its field if it moves that towards a bound. */
+export function demandOfIncrement(
+  { alternatives }: Template,
+  field: number,
+  delta: number,
+): Demand {
+  const side = delta < 0 ? 'lower' : 'upper';
+  const isBounded = alternatives.some(({ matchers }) => {
+    const matcher = matchers[field];
+    return matcher?.kind === 'number-range' && Math.abs(Number(matcher[side])) < Infinity;
+  });
+  return isBounded ? demandAt(field, side) : 0n;
 }
 
 export interface Waiter extends Ranked {

@@ -9,7 +9,7 @@ import type { ParkedCalls } from './parked-calls.ts';
 interface LockObservers {
   readonly freed: TupleId[];
   readonly parked: ParkedCalls;
-  readonly queues: Pick<Queues, 'lockChanged'>;
+  readonly queues: Pick<Queues, 'lockChanged' | 'opened'>;
 }
 
 /** Locks tuples for reservations, hand-overs in flight and changes in flight, and reports when they are free again. */
@@ -61,6 +61,24 @@ export class Locks {
       this.#observers.queues.lockChanged(tuple);
       this.release(tuple);
     }
+  }
+
+  /** Runs a search that can find the tuples of a taker. It wakes no call, or a parked search would keep waking itself. */
+  without<Result>(taker: object, tuples: readonly TupleId[], search: () => Result): Result {
+    const { queues } = this.#observers;
+    const own = tuples.filter((tuple) => this.#takers.get(tuple) === taker);
+    const opened = new Set(queues.opened);
+    for (const tuple of own) {
+      this.#takers.delete(tuple);
+      queues.lockChanged(tuple);
+    }
+    for (const queue of queues.opened) if (!opened.has(queue)) queues.opened.delete(queue);
+    const result = search();
+    this.take(
+      taker,
+      own.filter((tuple) => !this.#changes.has(tuple)),
+    );
+    return result;
   }
 
   /** Whether a change of the tuple is in flight. */

@@ -1,4 +1,4 @@
-import { encodeValue, matching } from '@tuplet/proto';
+import { encodeValue, matching, type Value } from '@tuplet/proto';
 import type { TupleId } from '../../../base/ids.ts';
 import { incremented } from '../../partition/grid/increment.ts';
 
@@ -43,7 +43,7 @@ export class PendingAmounts {
 }
 
 /** A record after an increment. Unchanged if that would fail. */
-export function plus(bytes: Uint8Array, field: number, delta: number): Uint8Array {
+export function plus(bytes: Uint8Array, field: number, delta: Value): Uint8Array {
   if (delta === 0) return bytes;
   matching.bytes += bytes.length;
   const sum = incremented(bytes, field, encodeValue(delta));

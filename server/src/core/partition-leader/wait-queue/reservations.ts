@@ -29,7 +29,7 @@ export interface WokenWaiter extends Ranked {
   /** Whether it is an increment, which only needs an amount. */
   readonly isCounted: boolean;
   /** Whether it could still use a tuple with these contents. */
-  accepts(bytes: Uint8Array): boolean;
+  accepts(tuple: TupleId, bytes: Uint8Array): boolean;
 }
 
 export interface Reservation {
@@ -243,8 +243,9 @@ export class Reservations {
 }
 
 /** Whether a change can ignore a reservation: its waiter has not read the tuple yet, and the new contents still match. */
-function spares({ contents }: Effect, { waiter }: Reservation): boolean {
-  return waiter?.hasArrived === false && contents !== undefined && waiter.accepts(contents.bytes);
+function spares({ tuple, contents }: Effect, { waiter }: Reservation): boolean {
+  if (tuple === undefined || contents === undefined) return false;
+  return waiter?.hasArrived === false && waiter.accepts(tuple, contents.bytes);
 }
 
 function find(

@@ -27,13 +27,14 @@ export function boundedSide(matcher: CompiledMatcher): 'lower' | 'upper' | undef
   return hasLower ? 'lower' : 'upper';
 }
 
-/** Its first bound. Undefined if it has none, or several alternatives. */
-export function thresholdOf({ alternatives }: Template): Threshold | undefined {
+/** Its bound on the preferred field, or else its first one. Undefined if it has none, or several alternatives. */
+export function thresholdOf({ alternatives }: Template, preferred = -1): Threshold | undefined {
   const matchers = (alternatives.length === 1 && alternatives[0]?.matchers) || [];
-  const field = matchers.findIndex(boundedSide);
+  const isPreferred = matchers[preferred]?.kind === 'number-range';
+  const field = isPreferred ? preferred : matchers.findIndex(boundedSide);
   const range = matchers[field];
-  const side = range && boundedSide(range);
-  if (range?.kind !== 'number-range' || side === undefined) return undefined;
+  if (range?.kind !== 'number-range') return undefined;
+  const side = boundedSide(range) ?? 'lower';
   const { family } = range;
   const isExclusive = side === 'lower' ? range.lowerExclusive : range.upperExclusive;
   const least = side === 'lower' ? range.lower : -range.upper;

@@ -1,5 +1,4 @@
 /** Wakes the waiting transactions whose reads have changed (protocol Q8). They get no reservation. */
-import { Fifo } from '@tuplet/proto';
 import type { TupleId } from '../../../base/ids.ts';
 import { compareRanked, isEarlier } from '../search/ranked-list.ts';
 import type { TransactionWaiter } from './transaction-waiter.ts';
@@ -13,7 +12,9 @@ const trickleMs = 1_000;
 interface Batch {
   /** Its key in `#byCause`. Undefined for waiters without a need. */
   readonly cause: TupleId | 0 | undefined;
-  readonly waiters: Fifo<TransactionWaiter>;
+  readonly waiters: Set<TransactionWaiter>;
+  /** Q5: the groups of the first waiters that have not come back in time. */
+  readonly lateGroups: Set<number | undefined>;
   /** The one that was woken ahead of the others, until it is back. */
   first: TransactionWaiter | undefined;
   /** In monotonic ms. */
@@ -21,8 +22,8 @@ interface Batch {
 }
 
 /**
- * After a change, wakes one waiter first, and the others when it has committed or waits for something else. If it waits
- * for the same need again, the change probably does not help the others either, so they are woken one per second.
+ * After a change, wakes one waiter first, and the others when it has left. But a waiter with a need mostly still lacks
+ * that. So unless the change alone has let the first one finish, such waiters are woken one per second.
  */
 export class Reruns {
   readonly #wake: (waiter: TransactionWaiter) => void;
@@ -47,8 +48,8 @@ export class Reruns {
       return;
     }
     const known = this.#byCause.get(cause);
-    const batch = known ?? { cause, waiters: new Fifo(), first: undefined, dueMs: 0 };
-    batch.waiters.push(waiter);
+    const batch = known ?? batchOf(cause, []);
+    batch.waiters.add(waiter);
     this.#byCause.set(cause, batch);
     if (known === undefined) this.#sendFirst(batch, nowMs + trickleMs);
   }
@@ -61,33 +62,34 @@ export class Reruns {
       each.share?.rivals === best.share?.rivals && isEarlier(each, best) ? each : best,
     );
     first.share?.charge();
-    const batch: Batch = { cause: undefined, waiters: new Fifo(), first: undefined, dueMs: 0 };
-    batch.waiters.push(first);
-    for (const waiter of all) if (waiter !== first) batch.waiters.push(waiter);
     if (all.length === 1) this.#wake(first);
-    else this.#sendFirst(batch, nowMs + headStartMs);
+    else this.#sendFirst(batchOf(undefined, [first, ...all]), nowMs + headStartMs);
   }
 
   /** Call it when a waiter has left, or waits again. */
-  returned(waiter: TransactionWaiter, isInVain: boolean): void {
+  returned(waiter: TransactionWaiter, waitsAgain: boolean): void {
     const batch = this.#byFirst.get(waiter);
     if (batch === undefined) return;
     this.#byFirst.delete(waiter);
     batch.first = undefined;
-    if (!isInVain) this.#wakeAll(batch);
+    const hasHelped = !waitsAgain && waiter.wokenFor === undefined;
+    if (hasHelped || batch.cause === undefined) this.#wakeAll(batch);
   }
 
   tick(nowMs: number): void {
     for (const batch of [...this.#batches]) {
       if (batch.dueMs > nowMs) continue;
-      if (batch.first === undefined) this.#sendFirst(batch, nowMs + trickleMs);
-      else this.#wakeAll(batch);
+      if (batch.cause === undefined) this.#wakeAll(batch);
+      if (batch.first !== undefined) {
+        batch.lateGroups.add(batch.first.group);
+        this.#byFirst.delete(batch.first);
+      }
+      this.#sendFirst(batch, nowMs + trickleMs);
     }
   }
 
   #sendFirst(batch: Batch, dueMs: number): void {
-    let first = batch.waiters.shift();
-    while (first?.isGone || first?.isWoken) first = batch.waiters.shift();
+    const first = takeNext(batch);
     batch.first = first;
     batch.dueMs = dueMs;
     if (first === undefined) {
@@ -103,6 +105,26 @@ export class Reruns {
   #wakeAll(batch: Batch): void {
     if (batch.first !== undefined) this.#byFirst.delete(batch.first);
     batch.first = undefined;
-    for (let next = batch.waiters.shift(); next; next = batch.waiters.shift()) this.#wake(next);
+    for (const next of batch.waiters) this.#wake(next);
+    batch.waiters.clear();
   }
+}
+
+function batchOf(cause: Batch['cause'], waiters: readonly TransactionWaiter[]): Batch {
+  return { cause, waiters: new Set(waiters), lateGroups: new Set(), first: undefined, dueMs: 0 };
+}
+
+/** Removes the first waiter that is still asleep. Prefers one whose workers may be alive. */
+function takeNext({ waiters, lateGroups }: Batch): TransactionWaiter | undefined {
+  let next: TransactionWaiter | undefined;
+  for (const waiter of waiters) {
+    if (waiter.isGone || waiter.isWoken) waiters.delete(waiter);
+    else if (lateGroups.has(waiter.group)) next ??= waiter;
+    else {
+      next = waiter;
+      break;
+    }
+  }
+  if (next !== undefined) waiters.delete(next);
+  return next;
 }

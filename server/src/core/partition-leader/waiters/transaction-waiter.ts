@@ -19,15 +19,15 @@ import type { FairShare } from '../wait-queue/fair-shares.ts';
 import {
   type Demand,
   demandOf,
+  demandOfIncrement,
   type Lane,
   type Service,
   type Waiter,
   wholeTuples,
 } from '../wait-queue/lane.ts';
-import { plus } from '../wait-queue/pending-amounts.ts';
 import type { Reservation, WokenWaiter } from '../wait-queue/reservations.ts';
 import { type Threshold, thresholdOf } from '../wait-queue/thresholds.ts';
-import { amountOf, matches, withoutBounds } from './needs.ts';
+import { afterEarlier, amountOf, matches, withoutAmounts, withoutBounds } from './needs.ts';
 
 /** Compiling a template costs as much as comparing this many bytes, and its own size. */
 export const compileBytes: number = 16 * rowBytes;
@@ -97,6 +97,8 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   isStale = false;
   isWoken = false;
   hasArrived = false;
+  /** Q2: its runs cannot prolong its reservation beyond this time, in monotonic ms. Undefined before the first one. */
+  turnEndMs: number | undefined = undefined;
   /** Q4: whether it has found its record, and so widened the window of its readers. */
   hasFound = false;
   isGone = false;
@@ -158,12 +160,12 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
 
   /** Undefined if earlier increments of its transaction change what it needs. */
   get threshold(): Threshold | undefined {
-    return amountOf(this.need?.amount?.earlier) === 0 ? thresholdOf(this.template) : undefined;
+    const amount = this.need?.amount;
+    return amount?.earlier?.length ? undefined : thresholdOf(this.template, amount?.field);
   }
 
-  accepts(bytes: Uint8Array): boolean {
-    const { field = 0, earlier } = this.need?.amount ?? {};
-    return matches(this.template, plus(bytes, field, amountOf(earlier)));
+  accepts(tuple: TupleId, bytes: Uint8Array): boolean {
+    return matches(this.template, afterEarlier(this.need?.amount?.earlier, tuple, bytes));
   }
 
   /** Frees its compiled template. A million jobs can wait, and most are never compared with a tuple. */
@@ -176,14 +178,25 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
     const need = present(this.need, 'only a waiter with a need has a template');
     matching.bytes += compileBytes + need.template.length;
     const template = templateOf(need);
+    const { amount } = need;
     const query = {
       space: this.space,
-      template: need.takes ? template : withoutBounds(template),
+      template: need.takes ? template : recordsOf(template, amount),
       min: this.isSpread ? 1 : need.count,
       max: need.count,
     };
-    const compiled = { template, query, demand: demandOf(template) };
+    const demand = amount
+      ? demandOfIncrement(template, amount.field, amountOf(amount.delta))
+      : demandOf(template);
+    const compiled = { template, query, demand };
     if (template.memoryBytes <= keptTemplateBytesMax) this.#compiled = compiled;
     return compiled;
   }
+}
+
+/** Matches the records that would serve a reader or an increment if they had enough. */
+function recordsOf(template: Template, amount: Need['amount']): Template {
+  if (amount === undefined) return withoutBounds(template);
+  const changed = amount.earlier?.map(({ field }) => field) ?? [];
+  return withoutAmounts(template, amount.field, changed);
 }

@@ -1,5 +1,5 @@
 /** Gives a waiting transaction its turn: reserves what it needs, and wakes it (protocol Q2 to Q5). */
-import { matching } from '@tuplet/proto';
+import { matching, numberOf } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { Slot, TupleId } from '../../../base/ids.ts';
 import type { Row } from '../../partition/store/rows.ts';
@@ -14,7 +14,7 @@ import { amountOf } from './needs.ts';
 import { ReaderWindows } from './reader-windows.ts';
 import { TransactionWaiter } from './transaction-waiter.ts';
 import { WaiterSearches } from './waiter-searches.ts';
-import { lapseMsOf, WorkerGroups } from './worker-groups.ts';
+import { lapseMsMax, lapseMsOf, WorkerGroups } from './worker-groups.ts';
 
 /** Each group that stalls wakes the first waiters of this many others, so that many dead ones cost logarithmic time. */
 const groupsPerStall = 4;
@@ -64,7 +64,14 @@ export class Turns implements Service<TransactionWaiter> {
     waiter.hasArrived = true;
     this.#groups.arrived(waiter, nowMs);
     if (waiter.reservation === undefined) this.enqueue(waiter);
-    else waiter.reservation.endMs = nowMs + lapseMsOf(waiter);
+    else waiter.reservation.endMs = this.#endOfTurn(waiter);
+  }
+
+  /** When the reservation of a waiter lapses, unless its transaction runs here again. */
+  #endOfTurn(waiter: TransactionWaiter): number {
+    const { nowMs } = this.#context;
+    waiter.turnEndMs ??= nowMs + lapseMsMax;
+    return Math.min(nowMs + lapseMsOf(waiter), waiter.turnEndMs);
   }
 
   /** Takes a waiter out of the queue, and ends its reservation. */
@@ -98,9 +105,9 @@ export class Turns implements Service<TransactionWaiter> {
     const { state, locks, reservations, waitQueue } = this.#context;
     const tuple = state.tuples.idOf(row);
     const bytes = state.tuples.bytesOf(row);
-    if (!waiter.accepts(bytes)) return 'lacks';
+    if (!waiter.accepts(tuple, bytes)) return 'lacks';
     const later = this.#context.amounts.after(tuple, bytes);
-    if (later !== bytes && !waiter.accepts(later)) return 'lacks';
+    if (later !== bytes && !waiter.accepts(tuple, later)) return 'lacks';
     const intent = state.intents.changerOf(row);
     if (intent !== undefined) locks.releaseAfter(intent, tuple);
     // A woken reader can still lack its amount, and a later one with a reservation would then overtake it.
@@ -152,14 +159,15 @@ export class Turns implements Service<TransactionWaiter> {
   }
 
   #reserve(waiter: TransactionWaiter, tuples: readonly TupleId[]): void {
-    const { reservations, nowMs } = this.#context;
+    const { reservations } = this.#context;
+    waiter.turnEndMs = undefined;
     waiter.reservation = reservations.add({
       space: waiter.space,
       age: this.#context.nextAge(),
       scope: { ...noScope, tuples },
       taken: waiter.takes ? tuples : undefined,
       // Until it arrives, its group decides.
-      endMs: waiter.hasArrived ? nowMs + lapseMsOf(waiter) : Number.POSITIVE_INFINITY,
+      endMs: waiter.hasArrived ? this.#endOfTurn(waiter) : Number.POSITIVE_INFINITY,
       owner: waiter.owner,
       waiter,
       onEnd: (hasLapsed) => {
@@ -247,14 +255,29 @@ export function amountReserved({ waiter, scope }: Reservation): Amount | undefin
   const amount = waiter instanceof TransactionWaiter ? waiter.need?.amount : undefined;
   const [tuple] = scope.tuples;
   if (amount === undefined || tuple === undefined) return undefined;
-  return { tuple, field: amount.field, delta: amountOf(amount.delta) + amountOf(amount.earlier) };
+  const { field, earlier = [] } = amount;
+  let delta = amountOf(amount.delta);
+  for (const each of earlier)
+    if (each.tuple === tuple && each.field === field) delta += amountOf(each.delta);
+  return { tuple, field, delta };
 }
 
 function laneKeyOf(waiter: TransactionWaiter): string | undefined {
   const { space, need, priority, group, share, isSpread } = waiter;
   if (need === undefined || waiter.keepsUntilMs !== undefined) return undefined;
-  if (need.template.length > sharedTemplateBytesMax) return undefined;
-  const { field, earlier } = need.amount ?? {};
-  const wanted = [need.takes, need.count, isSpread, field, amountOf(earlier), need.template];
+  const { field, delta, earlier = [] } = need.amount ?? {};
+  const before = earlier
+    .map((each) => `${each.tuple} ${each.field} ${numberOf(each.delta)}`)
+    .join();
+  if (need.template.length + before.length > sharedTemplateBytesMax) return undefined;
+  const wanted = [
+    need.takes,
+    need.count,
+    isSpread,
+    field,
+    amountOf(delta) < 0,
+    before,
+    need.template,
+  ];
   return [space, priority, group, share?.rivals.name, share?.key, ...wanted].join();
 }

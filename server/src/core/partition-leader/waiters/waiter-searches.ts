@@ -7,7 +7,6 @@ import { rowBytes } from '../search/comparison-budget.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import { Finder, type Found } from '../tuples/finder.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
-import { amountOf } from './needs.ts';
 import type { TransactionWaiter } from './transaction-waiter.ts';
 
 /** How many searches for the waiters of one space can need several turns at a time. A new leader can need a million. */
@@ -87,8 +86,7 @@ export class WaiterSearches {
     const asker = { demand, isBehind: (other: object) => other !== waiter };
     const fits = (row: Row): boolean =>
       service.judge(waiter, row) === 'fits' && !waitQueue.keepsFrom(row, asker);
-    const template =
-      amountOf(need?.amount?.earlier) === 0 ? waiter.template : waiter.query.template;
+    const template = need?.amount?.earlier?.length ? waiter.query.template : waiter.template;
     const query = { space, template, states: untakenStates, max: matchesMax };
     const search = this.#context.searchFor(query);
     const offer = (): void => {

@@ -2,17 +2,24 @@
 import type { Template } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
-import type { Effect, FairKey, Need, Place, ReadId } from '../../../schema/gen/log.ts';
+import type {
+  EarlierIncrement,
+  Effect,
+  FairKey,
+  Need,
+  Place,
+  ReadId,
+} from '../../../schema/gen/log.ts';
 import { isSameNeed } from '../../partition/jobs/wait-table.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { isBefore, type Ranked } from '../search/ranked-list.ts';
 import { nameOfFixedValues } from '../search/waiting-index.ts';
 import { FairShares } from '../wait-queue/fair-shares.ts';
-import { type Demand, demandOf, type Waiter } from '../wait-queue/lane.ts';
+import type { Demand, Waiter } from '../wait-queue/lane.ts';
 import { plus } from '../wait-queue/pending-amounts.ts';
 import { aheadOf, type Contender, type Reservation } from '../wait-queue/reservations.ts';
-import { amountOf, matches } from './needs.ts';
+import { afterEarlier, amountOf, matches } from './needs.ts';
 import { Reruns } from './reruns.ts';
 import { ownerOf, TransactionWaiter, type WaiterOptions } from './transaction-waiter.ts';
 import { amountReserved, Turns } from './turns.ts';
@@ -30,6 +37,13 @@ interface Entering {
 /** A transaction that reads or commits here. */
 export interface Visitor extends Contender {
   readonly waiter?: TransactionWaiter | undefined;
+}
+
+/** What a read or an increment wants of a record. */
+export interface Wish {
+  readonly template: Template;
+  readonly demand: Demand;
+  readonly earlier?: readonly EarlierIncrement[] | undefined;
 }
 
 /** The rank of a place. The serial of a call is only known where it waits. */
@@ -98,7 +112,7 @@ export class WaitingTransactions {
       if (isInVain) waiter.beganMs = last.beganMs;
       if (isInVain && last.wokenFor !== undefined) last.share?.refund();
       waiter.kept = this.#keepTurns(last, entering.kept ?? []);
-      this.#remove(last, isInVain);
+      this.#remove(last, true);
       for (const each of waiter.kept) this.#turns.enqueue(each);
     }
     const byOwner = this.#bySpace.get(waiter.space) ?? new Map();
@@ -148,18 +162,19 @@ export class WaitingTransactions {
     // A late message must not end the next wait.
     if (!waiter?.isWoken && !waiter?.hasArrived) return;
     this.#turns.served(waiter, () => false);
-    this.leave(waiter);
+    this.leave(waiter, true);
   }
 
-  leave(waiter: TransactionWaiter | undefined): void {
+  /** `waitsAgain`: its transaction has not committed, but goes on waiting. */
+  leave(waiter: TransactionWaiter | undefined, waitsAgain = false): void {
     if (waiter === undefined || waiter.isGone) return;
     const byOwner = this.#bySpace.get(waiter.space);
     if (byOwner?.delete(waiter.owner)) this.#count -= 1;
     if (byOwner?.size === 0) this.#bySpace.delete(waiter.space);
-    this.#remove(waiter, false);
+    this.#remove(waiter, waitsAgain);
   }
 
-  #remove(waiter: TransactionWaiter, isInVain: boolean): void {
+  #remove(waiter: TransactionWaiter, waitsAgain: boolean): void {
     for (const each of [waiter, ...(waiter.kept ?? [])]) {
       each.isGone = true;
       this.#keeping.delete(each);
@@ -168,7 +183,7 @@ export class WaitingTransactions {
     if (waiter.share !== undefined) this.#shares.leave(waiter.share);
     waiter.unwatch?.();
     waiter.waker.stop(waiter);
-    this.#reruns.returned(waiter, isInVain);
+    this.#reruns.returned(waiter, waitsAgain);
   }
 
   /** Call it when the wait queue has been served. */
@@ -244,13 +259,13 @@ export class WaitingTransactions {
   }
 
   /** Q3: whether a read or an increment that would wait must leave a record to the waiters. */
-  isPromised(visitor: Visitor, row: Row, template: Template, earlier?: Earlier): boolean {
+  isPromised(visitor: Visitor, row: Row, wish: Wish): boolean {
     const tuple = this.#context.state.tuples.idOf(row);
     if (this.#hasReserved(visitor, tuple)) return false;
     return (
       this.isOnItsWay(visitor, tuple) ||
-      !this.hasRoom(visitor, row, template, earlier) ||
-      this.isKeptFrom(visitor, row, demandOf(template))
+      !this.hasRoom(visitor, row, wish) ||
+      this.isKeptFrom(visitor, row, wish.demand)
     );
   }
 
@@ -260,12 +275,12 @@ export class WaitingTransactions {
   }
 
   /** Whether a record will still match when the waiters ahead have made their increments. */
-  hasRoom(visitor: Visitor, row: Row, template: Template, earlier?: Earlier): boolean {
+  hasRoom(visitor: Visitor, row: Row, { template, earlier }: Wish): boolean {
     const { state, reservations } = this.#context;
     const tuple = state.tuples.idOf(row);
     const reserved = reservations.countedOn(tuple);
     if (reserved.size === 0 || this.#hasReserved(visitor, tuple)) return true;
-    const stored = plus(state.tuples.bytesOf(row), earlier?.field ?? 0, earlier?.delta ?? 0);
+    const stored = afterEarlier(earlier, tuple, state.tuples.bytesOf(row));
     let bytes = this.#context.amounts.after(tuple, stored);
     if (visitor.rank === undefined || matches(template, bytes)) return matches(template, bytes);
     const isAhead = aheadOf(visitor);
@@ -288,12 +303,6 @@ export class WaitingTransactions {
     assert(amounts.size + windows.size === 0, 'a reservation must not outlast its waiter');
     assert(this.#keeping.size === 0 && !needsTicks, 'a turn must not outlast its waiter');
   }
-}
-
-/** What earlier increments of a transaction add to a record. */
-interface Earlier {
-  readonly field: number;
-  readonly delta: number;
 }
 
 function isRival(waiter: TransactionWaiter | undefined, other: Waiter): boolean {

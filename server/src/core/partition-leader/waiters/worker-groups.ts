@@ -8,7 +8,7 @@ import type { TransactionWaiter } from './transaction-waiter.ts';
 /** A woken waiter has this long to arrive, in ms, and twice the time that its handler has needed before. */
 const arrivalMs = 1_000;
 /** Calls that need the reserved tuples wait meanwhile, and time out after 10 s. */
-const arrivalMsMax = 8_000;
+export const lapseMsMax = 8_000;
 /**
  * How often a stalled group wakes more jobs, in ms. The number doubles each time, because the remaining workers may
  * match only later jobs.
@@ -16,7 +16,7 @@ const arrivalMsMax = 8_000;
 const probeEveryMs = 30_000;
 
 export function lapseMsOf({ runMs }: TransactionWaiter): number {
-  return Math.min(arrivalMs + 2 * runMs, arrivalMsMax);
+  return Math.min(arrivalMs + 2 * runMs, lapseMsMax);
 }
 
 /** A group with woken waiters that have not arrived. */

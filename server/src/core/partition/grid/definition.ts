@@ -61,6 +61,15 @@ export function areEqual(one: Definition, other: Definition): boolean {
   return encoded(one) === encoded(other);
 }
 
+/** Whether a definition serves some waiting jobs in another order than those that it replaces. */
+export function changesOrder(replaced: readonly Definition[], definition: Definition): boolean {
+  const orderOf = ({ priority, isFair, weights, key, tags }: Definition): string =>
+    encoded({ ...plainDefinition([]), priority, ...(isFair && { isFair, weights, key, tags }) });
+  const coversAll = replaced.flatMap(({ tags }) => tags).length >= definition.tags.length;
+  const all = coversAll ? replaced : [...replaced, plainDefinition([])];
+  return all.some((each) => orderOf(each) !== orderOf(definition));
+}
+
 /** Whether a definition has exactly these tags and this key. */
 export function hasKeyOf(definition: Definition, other: Pick<Definition, 'tags' | 'key'>): boolean {
   const [its, wanted] = [definition, other].map(({ tags, key }) =>

@@ -98,7 +98,7 @@ function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple):
   if (completes || (kind === 'rewrite' && !rows.isClaimed(row))) startOver(state, row, dueMs);
   else if (kind === 'debounce') debounceJob(state, row, dueMs, delayMsMax);
   else if (kind === 'put') continueJob(state, row);
-  else reconsiderWait(state, row, false);
+  else reconsiderWait(state, row);
   keepOrigin(state, old.id, contents);
   state.eventLog.add('replaced', state, row, old);
 }

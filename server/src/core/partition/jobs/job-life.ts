@@ -11,7 +11,7 @@
  * that can end it gets it.
  */
 
-import { crashReason, numberOf } from '@tuplet/proto';
+import { crashReason } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { SessionId, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type {
@@ -557,13 +557,20 @@ export function waitAgain(state: JobParts, { job, failure }: WaitAgainCommand): 
   else if (!wait.hasTimedOut) enterWait(state, row, wait, 0);
 }
 
-/** Call it when a job has new contents. It may now wait for something else, or have another priority. */
-export function reconsiderWait(state: JobParts, row: Row, isPut: boolean): void {
+/** Call it when a job has new contents or a new definition. It may now need something else, or have another place. */
+export function reconsiderWait(state: JobParts, row: Row): void {
   const { wait } = state.jobs.of(row);
-  if (wait === undefined || !isWaiting(state, row) || wait.hasTimedOut) return;
-  const isSame = numberOf(waitPriorityOf(state, row) ?? 0) === numberOf(wait.priority ?? 0);
-  if (wait.name !== '' && !isSame) enterWait(state, row, wait, 0);
-  else if (wait.name === '' && (isPut || !isSame)) redriveWait(state, row);
+  if (wait === undefined || !isWaiting(state, row) || wait.hasTimedOut || wait.isWoken) return;
+  if (wait.name === '') redriveWait(state, row);
+  else enterWait(state, row, wait, 0);
+}
+
+/** Semantics 7.14. A job that a transaction is about to change keeps its place. */
+export function reorderWaits(state: JobParts, jobs: readonly TupleId[]): void {
+  for (const job of jobs) {
+    const row = state.tuples.rowOf(job);
+    if (row !== noRow && state.intents.protectorOf(row) === undefined) reconsiderWait(state, row);
+  }
 }
 
 /** Semantics 5.34: ends a wait for tuples without its step, so that the present handler begins it again. */
@@ -654,7 +661,7 @@ export function continueJob(state: JobParts, row: Row): void {
   noticeDeadline(state, row);
   const { steps, wait, ending } = state.jobs.of(row);
   if (ending !== undefined) debounceJob(state, row, state.timestampMs, undefined);
-  else if (wait !== undefined && !rows.isReady(row)) reconsiderWait(state, row, true);
+  else if (wait !== undefined && !rows.isReady(row)) reconsiderWait(state, row);
   else if (steps.length === 0) startOver(state, row, state.timestampMs);
   else forgetFailures(state, row, state.timestampMs);
 }

@@ -7,6 +7,7 @@ import type { ClaimKey, Need, WaitRequest } from '../../../schema/gen/log.ts';
 /** Approximate memory of a need without its template, with its waiter at a leader, in bytes. */
 const needBytes = 1_024;
 const readBytes = 96;
+const incrementBytes = 96;
 
 /** Compiles the template of a need or a step. A million compiled ones would need too much memory. */
 export function templateOf({ template }: Pick<Need, 'template'>): Template {
@@ -98,7 +99,8 @@ export class WaitTable {
 
   #count(wait: WaitRequest, by: 1 | -1): void {
     const bytes = allNeeds(wait).reduce(
-      (sum, { template }) => sum + needBytes + 2 * template.length,
+      (sum, { template, amount }) =>
+        sum + needBytes + 2 * template.length + (amount?.earlier?.length ?? 0) * incrementBytes,
       wait.reads?.length ? needBytes + wait.reads.length * readBytes : 0,
     );
     const total = this.heldFor(wait.space) + by * bytes;

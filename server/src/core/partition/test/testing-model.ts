@@ -324,6 +324,7 @@ export class StateModel {
       case 'bury':
       case 'wake':
       case 'wait-again':
+      case 'reorder-waits':
       case 'skip':
       case 'split':
       case 'close':

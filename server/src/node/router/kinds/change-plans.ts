@@ -28,7 +28,7 @@ import type {
   WriteRequest,
 } from '../request.ts';
 import type { RoutedSpace, SpaceDirectory } from '../routing.ts';
-import { isWatched, partitionsOf, targetsOf } from '../transactions/places.ts';
+import { partitionsOf, targetsOf } from '../transactions/places.ts';
 import { type ChangePlan, type PartOutcome, plannedCall } from './change-call.ts';
 import { writeCall } from './write-call.ts';
 
@@ -108,7 +108,7 @@ function waitOf(requested: RequestedWait, space: RoutedSpace): Settlement | Fail
   const kept = place?.kept;
   const targets = targetsOf(space, { need, kept }, place ? 'wait_for.place' : 'wait_for.template');
   if (isFailure(targets)) return targets;
-  const reads = space.atHeirs(requested.reads ?? []).filter((read) => isWatched(read, place));
+  const reads = space.atHeirs(requested.reads ?? []);
   const asked = [...partitionsOf(targets), ...reads.map(({ partition }) => partition)];
   const partitions = [...new Set(asked.map((each) => rootOf(space.lineage.splits, each)))];
   const slotLists = targets.map((target) => space.slotsOf(target.template));

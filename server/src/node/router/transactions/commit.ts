@@ -1,8 +1,9 @@
 /** Sends a commit to its home, or confirms the reads of a transaction without changes (protocol T3, T7). */
-import { decodeValue, floatOf } from '@tuplet/proto';
+import { decodeValue } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
-import type { PartitionId } from '../../../base/ids.ts';
+import type { PartitionId, TupleId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
+import type { EarlierIncrement } from '../../../schema/gen/log.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
 import type { Call } from '../call.ts';
 import { type Failure, identityReused, isFailure, rejectedBy } from '../failure.ts';
@@ -22,8 +23,8 @@ import {
 } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
 import { partsOf } from './parts.ts';
-import { isWatched, leave, nextPlace, partitionsOf, targetsOf } from './places.ts';
-import { endReads, endUnwatchedReads } from './transaction-read.ts';
+import { leave, nextPlace, partitionsOf, targetsOf } from './places.ts';
+import { endReads } from './transaction-read.ts';
 import { ValidateCall } from './validate-call.ts';
 
 interface Committing extends Changing {
@@ -58,14 +59,13 @@ function validateCall(
   const targets = place && waits ? targetsOf(space, place, 'transaction.place') : [];
   const rejection = space.rejectionOfReads(transaction.reads, 'transaction.checks');
   if (isFailure(targets) || rejection !== undefined) return rejection ?? (targets as Failure);
-  const all = space.atHeirs(transaction.reads);
-  if (waits) endUnwatchedReads(ports, number, space.id, { reads: all, place });
+  const reads = space.atHeirs(transaction.reads);
   // Its wait is over.
-  else if (place !== undefined && all.length === 0) leave(ports, number, space, place);
+  if (place !== undefined && !waits && reads.length === 0) leave(ports, number, space, place);
   const asked = {
     space: space.id,
     age,
-    reads: waits ? all.filter((read) => isWatched(read, place)) : all,
+    reads,
     waits,
     isProcedure: transaction.procedure !== undefined,
     keepsReservations,
@@ -116,15 +116,26 @@ function answerOf(
   const change = changes[position];
   const named = { ...failure, field: fieldOf(position) };
   if (failure.reason !== 'MUST_WAIT' || change?.kind !== 'increment') return named;
-  const [nowMs = 0, isStrict, earlier = 0] = outcome.rejection.values.map(Number);
-  const amount = {
-    field: change.field,
-    delta: decodeValue(change.delta),
-    earlier: floatOf(earlier),
-  };
+  const [nowMs = 0, isStrict, ...targets] = outcome.rejection.values.map(Number);
+  const { field, delta } = change;
+  const amount = { field, delta: decodeValue(delta), earlier: earlierOf(changes, targets) };
   const template = toByteString(change.template);
   const need = { template, count: 1, takes: false, amount, isStrict: isStrict === 1 || undefined };
   return { ...named, place: nextPlace(ports, number, space, last, { need, nowMs }) };
+}
+
+/** `targets` has the position of each increment, followed by the id of its record. */
+function earlierOf(
+  changes: RequestedTransaction['changes'],
+  targets: readonly number[],
+): EarlierIncrement[] {
+  const earlier: EarlierIncrement[] = [];
+  for (let at = 0; at < targets.length; at += 2) {
+    const [change, tuple] = [changes[targets[at] ?? -1], targets[at + 1] as TupleId];
+    if (change?.kind === 'increment')
+      earlier.push({ tuple, field: change.field, delta: decodeValue(change.delta) });
+  }
+  return earlier;
 }
 
 /** Frees the reads of a commit that was decided, and answers. */

@@ -3,7 +3,7 @@ import type { CallId, PartitionId } from '../../../base/ids.ts';
 import { keptNeedsMax } from '../../../base/limits.ts';
 import { allNeeds, isSameNeed } from '../../../core/partition/jobs/wait-table.ts';
 import { fromByteString } from '../../../schema/fields.ts';
-import type { Need, Place, ReadId } from '../../../schema/gen/log.ts';
+import type { Need, Place } from '../../../schema/gen/log.ts';
 import type { CallPorts } from '../call.ts';
 import { type Failure, isFailure } from '../failure.ts';
 import type { RoutedSpace, Target } from '../routing.ts';
@@ -14,15 +14,15 @@ export function nextPlace(
   call: CallId,
   space: RoutedSpace,
   last: Place | undefined,
-  { need, nowMs, hasTaken }: { need: Need; nowMs: number; hasTaken?: boolean },
+  { need, nowMs }: { need: Need; nowMs: number },
 ): Place {
   if (last === undefined)
-    return { owner: ports.uniqueId(call), isJob: false, sinceMs: nowMs, need, hasTaken };
+    return { owner: ports.uniqueId(call), isJob: false, sinceMs: nowMs, need };
   // Q7: it keeps an earlier turn only if both resources forbid overtaking.
   const isKept = (other: Need): boolean =>
     need.isStrict === true && other.isStrict === true && !isSameNeed(other, need);
   if (!isKept(last.need) && !isSameNeed(last.need, need)) leave(ports, call, space, last);
-  return { ...last, need, kept: allNeeds(last).filter(isKept).slice(0, keptNeedsMax), hasTaken };
+  return { ...last, need, kept: allNeeds(last).filter(isKept).slice(0, keptNeedsMax) };
 }
 
 /** Frees what is reserved for a transaction. Only saves time, so it is not repeated. */
@@ -50,12 +50,4 @@ export function targetsOf(
 
 export function partitionsOf(targets: readonly Target[] | Failure): readonly PartitionId[] {
   return isFailure(targets) ? [] : [...new Set(targets.flatMap(({ partitions }) => partitions))];
-}
-
-/**
- * Q8: whether a change of this read wakes the transaction. A successful `tx.read` or `tx.take` is not watched, because
- * the transaction still lacks something else. The exception is a take whose tuples count towards the need.
- */
-export function isWatched(read: ReadId, place: Place | undefined): boolean {
-  return place === undefined || !read.isNeed || place.hasTaken === true;
 }

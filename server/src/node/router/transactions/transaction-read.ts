@@ -16,7 +16,7 @@ import { type Failure, isFailure } from '../failure.ts';
 import type { Answer, RequestedTransaction } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
 import { partsOf } from './parts.ts';
-import { isWatched, leave, nextPlace } from './places.ts';
+import { leave, nextPlace } from './places.ts';
 
 /** What a call reads. */
 interface Scope {
@@ -120,7 +120,6 @@ export class TransactionRead {
     const all = this.#answers.map(({ read, tuples }) => ({
       ...read,
       taken: tuples.filter((id) => found.has(id)).length,
-      isNeed: awaited !== undefined || undefined,
     }));
     const place = final.kind === 'found' ? this.#placeAfter(ports, call, final) : undefined;
     if (place !== undefined) {
@@ -167,8 +166,7 @@ export class TransactionRead {
       isStrict: shortages.some(({ isStrict }) => isStrict) || undefined,
     };
     const nowMs = Math.min(...shortages.map((each) => each.nowMs));
-    const lack = { need, nowMs, hasTaken: taken > 0 };
-    return nextPlace(ports, call, this.#space, this.#reading.place, lack);
+    return nextPlace(ports, call, this.#space, this.#reading.place, { need, nowMs });
   }
 }
 
@@ -183,22 +181,4 @@ export function endReads(
   for (const [partition, reads] of groupBy(all, (read) => read.partition))
     if (ports.epochOf(partition) !== undefined)
       ports.send(partition, { kind: 'end-reads', call, space, reads });
-}
-
-/** A transaction that waits must not keep what it has found. */
-export function endUnwatchedReads(
-  ports: CallPorts,
-  call: CallId,
-  space: SpaceId,
-  {
-    reads = [],
-    place,
-  }: { readonly reads?: readonly ReadId[] | undefined; readonly place?: Place | undefined },
-): void {
-  endReads(
-    ports,
-    call,
-    space,
-    reads.filter((read) => !isWatched(read, place)),
-  );
 }

@@ -1,0 +1,240 @@
+/** A waiting job must run as soon as it could commit, whatever has made that possible (semantics 16.1). */
+import { t as m, type Space, type Transaction, type Writable } from '@tuplet/client';
+import test from 'ava';
+import { shareNodes } from './house.ts';
+import { Market, numbers, wayNamed } from './ways-to-wait.ts';
+
+shareNodes();
+
+const increment = wayNamed('tx.increment in a job');
+const wait = { wait: true } as const;
+const gpus = ['gpus', 'a', m.int, m.rest] as const;
+
+interface Story {
+  readonly tuples: readonly (readonly Writable[])[];
+  run(tx: Transaction): unknown;
+  /** Lets the transaction commit. */
+  help(space: Space): Promise<unknown>;
+}
+
+const stories: Record<string, Story> = {
+  'an earlier increment changes another field of the condition': {
+    tuples: [['gpus', 'a', 0, 0]],
+    run: (tx) => {
+      tx.increment(gpus, 3, 1);
+      tx.increment(['gpus', 'a', m.atLeast(1), m.atLeast(1)], 2, -1, wait);
+    },
+    help: (space) => space.increment(gpus, 2, 1),
+  },
+  'an earlier increment helps to reach a range': {
+    tuples: [['gpus', 'a', 0]],
+    run: (tx) => {
+      tx.increment(gpus, 2, 5);
+      tx.increment(['gpus', 'a', m.between(6, 100)], 2, -6, wait);
+    },
+    help: (space) => space.increment(gpus, 2, 1),
+  },
+  'an earlier increment helps to reach a value': {
+    tuples: [['gpus', 'a', 5]],
+    run: (tx) => {
+      tx.increment(gpus, 2, -1);
+      tx.increment(['gpus', 'a', 0], 2, 10, wait);
+    },
+    help: (space) => space.increment(gpus, 2, -4),
+  },
+  'an earlier increment has emptied another record': {
+    tuples: [
+      ['gpus', 'b', 3],
+      ['gpus', 'a', 0],
+    ],
+    run: (tx) => numbers(2).map(() => tx.increment(['gpus', m.string, m.atLeast(3)], 2, -3, wait)),
+    help: (space) => space.increment(gpus, 2, 3),
+  },
+  'the earlier increments are floats that round': {
+    tuples: [['gpus', 'a', 1.2]],
+    run: (tx) =>
+      [0.1, 0.7, 0.4].map((part) => tx.increment(['gpus', 'a', m.atLeast(part)], 2, -part, wait)),
+    help: (space) => space.increment(['gpus', 'a', m.any], 2, 0.5),
+  },
+  'an earlier increment is too large for a float': {
+    tuples: [['gpus', 'a', 2n ** 60n]],
+    run: (tx) =>
+      numbers(2).map(() =>
+        tx.increment(['gpus', 'a', m.atLeast(2n ** 60n)], 2, -(2n ** 60n), wait),
+      ),
+    help: (space) => space.increment(['gpus', 'a', m.any], 2, 2n ** 60n),
+  },
+  'there are hundreds of earlier increments': {
+    tuples: [['gpus', 'a', 899]],
+    run: (tx) => numbers(900).map(() => tx.increment(['gpus', 'a', m.atLeast(1)], 2, -1, wait)),
+    help: (space) => space.increment(gpus, 2, 1),
+  },
+  'its template is long': {
+    tuples: [['gpus', 'a', 0, 'x'.repeat(30_000)]],
+    run: (tx) => tx.increment(['gpus', 'a', m.atLeast(1), 'x'.repeat(30_000)], 2, -1, wait),
+    help: (space) => space.increment(gpus, 2, 1),
+  },
+  'the price that it has read falls': {
+    tuples: [
+      ['gpus', 'a', 2],
+      ['price', 5],
+    ],
+    run: async (tx) => {
+      const [, price] = await tx.read(['price', m.int]);
+      tx.increment(['gpus', 'a', m.atLeast(price)], 2, -price, wait);
+    },
+    help: (space) => space.increment(['price', m.int], 1, -4),
+  },
+  'the tuple that it has taken is replaced by one that needs something else': {
+    tuples: [
+      ['plan', 'x'],
+      ['part', 'y'],
+    ],
+    run: async (tx) => tx.take(['part', (await tx.take(['plan', m.string]))[1]]),
+    help: async (space) => space.write([(await space.take(['plan', 'x']))[0], 'y']),
+  },
+};
+
+function untilJobs(market: Market, count: number, state: 'waiting' | 'any'): Promise<void> {
+  const options = state === 'any' ? {} : { states: [state] };
+  const jobs = () => market.finish(market.space.count(['job', m.rest], options));
+  return market.until(`${count} jobs are left`, async () => (await jobs()) === count);
+}
+
+/** A listing leaves out long templates. */
+function untilCallWaits(market: Market): Promise<void> {
+  return market.until('the call waits', async () => {
+    const { queues, isTruncated } = await market.finish(market.space.waitQueues());
+    return queues.length > 0 || isTruncated;
+  });
+}
+
+for (const [title, { tuples, run, help }] of Object.entries(stories)) {
+  test(`a waiting job commits if ${title} [16.1]`, (t) =>
+    Market.run(t, increment, {}, async (market) => {
+      const { space } = market;
+      let runs = 0;
+      await market.finish(space.writeMany([...tuples, ['job']]));
+      space.worker(['job'], async (_, claim) => {
+        runs += 1;
+        await claim.complete(async (tx) => void (await run(tx)));
+      });
+      await untilJobs(market, 1, 'waiting');
+      await market.settle();
+      t.is(runs, 1);
+      await market.finish(help(space));
+      await untilJobs(market, 0, 'any');
+    }));
+
+  test(`a waiting call commits if ${title} [16.1]`, (t) =>
+    Market.run(t, increment, {}, async (market) => {
+      const { space } = market;
+      await market.finish(space.writeMany(tuples));
+      const call = space.transact(async (tx) => void (await run(tx)));
+      await untilCallWaits(market);
+      await market.finish(help(space));
+      await t.notThrowsAsync(market.finish(call));
+    }));
+}
+
+test('a waiting job runs again if an increment lowers what it asks for [16.1]', (t) =>
+  Market.run(t, increment, {}, async (market) => {
+    const { space } = market;
+    await market.supply(1);
+    await market.finish(space.write(['job', 8]));
+    space.worker(['job', m.int], async ([, amount], claim) => {
+      await claim.complete((tx) =>
+        tx.increment(['stock', 'tea', m.atLeast(amount)], 2, -amount, wait),
+      );
+    });
+    await untilJobs(market, 1, 'waiting');
+    await market.finish(space.increment(['job', 8], 1, -7));
+    await untilJobs(market, 0, 'any');
+    t.is(await market.left(), 0);
+  }));
+
+test('a record that often changes wakes few of the jobs that have read it and lack something else [16.3]', (t) =>
+  Market.run(t, increment, { house: { needsOneNode: 'it counts runs' } }, async (market) => {
+    const { space } = market;
+    let runs = 0;
+    await market.finish(space.writeMany([['gpus', 'a', 1], ...numbers(200).map(() => ['job'])]));
+    space.worker(['job'], async (_, claim) => {
+      await claim.complete(async (tx) => {
+        runs += 1;
+        await tx.read(['gpus', 'a', m.atLeast(1)]);
+        await tx.take(['budget']);
+      });
+    });
+    await untilJobs(market, 200, 'waiting');
+    const before = runs;
+    for (const at of numbers(20)) {
+      await market.finish(space.increment(gpus, 2, at % 2 === 0 ? -1 : 1));
+      if (at % 4 === 1) await market.finish(space.write(['budget']));
+      await market.advance(250);
+    }
+    await untilJobs(market, 195, 'any');
+    t.true(runs - before <= 40, `20 changes have caused ${runs - before} runs`);
+  }));
+
+for (const way of [increment, wayNamed('waitFor')]) {
+  test(`${way.name}: a new priority applies to the jobs that already wait [7.14, 16.2]`, (t) =>
+    Market.run(t, way, {}, async (market) => {
+      await market.join('low');
+      await market.join('high', { priority: 9 });
+      await market.finish(market.space.define('order', { key: 2, priority: 3, version: 2 }));
+      for (const name of ['low', 'high']) await market.untilWaiting(name);
+      t.deepEqual(await market.deliverFor('high', 'low'), ['high', 'low']);
+    }));
+
+  test(`${way.name}: new fairness applies to the jobs that already wait [7.14, 16.2]`, (t) =>
+    Market.run(t, way, {}, async (market) => {
+      const names = ['first', 'second', 'third'];
+      await market.joinAll(names, { key: 'busy' });
+      await market.join('other');
+      await market.finish(market.space.define('order', { key: 2, fair: true, version: 2 }));
+      for (const name of [...names, 'other']) await market.untilWaiting(name);
+      t.deepEqual(await market.deliverFor('first', 'other'), ['first', 'other']);
+    }));
+}
+
+test('an increment blocks the records that it could use, whatever bounds it has [16.4]', (t) =>
+  Market.run(t, increment, {}, async (market) => {
+    const { space } = market;
+    await market.finish(space.define('gpus', { key: 1, unique: true, overtake: false }));
+    await market.finish(
+      space.writeMany([['gpus', 'large', 80, 2], ['gpus', 'small', 16, 2], ['job']]),
+    );
+    space.worker(['job'], async (_, claim) => {
+      await claim.complete((tx) =>
+        tx.increment(['gpus', m.string, m.atLeast(80), m.between(8, 100)], 3, -8, wait),
+      );
+    });
+    await untilJobs(market, 1, 'waiting');
+    await market.settle();
+    const borrow = (model: string) =>
+      market.finish(space.increment(['gpus', model, m.int, m.between(1, 100)], 3, -1));
+    t.deepEqual([await borrow('large'), await borrow('small')], [undefined, 1]);
+  }));
+
+test('a woken transaction that keeps reading holds up a take for at most 8 s [16.5]', (t) =>
+  Market.run(t, increment, { house: { needsOneNode: 'it measures time' } }, async (market) => {
+    const { space } = market;
+    let isWoken = false;
+    const aborter = new AbortController();
+    const busy = space.transact(
+      async (tx) => {
+        await tx.read(['gate']);
+        isWoken = true;
+        for (;;) await tx.readIfExists(['nothing']).then(() => market.advance(300));
+      },
+      { signal: aborter.signal },
+    );
+    busy.catch(() => undefined);
+    await untilCallWaits(market);
+    await space.write(['gate']);
+    await market.until('it runs again', () => isWoken);
+    const beganMs = market.elapsedMs;
+    await space.take(['gate']);
+    aborter.abort();
+    t.true(market.elapsedMs - beganMs < 9_000, `it took ${market.elapsedMs - beganMs} ms`);
+  }));
