@@ -57,7 +57,7 @@ test('a wait cannot take matches whose own steps are too much for one entry [10.
 test('a wait can take thousands of small tuples up to its limit of bytes [5.32]', async (t) => {
   const { space } = await startHouse(t, { partitions: 1 });
   for (const _ of [1, 2, 3])
-    await space.writeMany(new Array(1_000).fill(['part', new Uint8Array(1_020)]));
+    await space.writeMany(new Array(1_000).fill(['part', new Uint8Array(1_000)]));
   await space.write(['job']);
   space.worker(['job'], async (_, claim) => {
     await claim.waitFor('parts', ['part', m.bytes], { count: 3_000 });

@@ -56,6 +56,10 @@ test('a cluster exports the metrics of the guide, and all its nodes become ready
   await jobs.readers.create('audit');
   await jobs.write(['job', 1]);
   await jobs.take(['job', formal.int]);
+  // A job that waits has metrics.
+  await jobs.write(['order']);
+  jobs.worker(['order'], (_, claim) => claim.complete((tx) => tx.take(['stock'])).then(() => {}));
+  await jobs.read(['order'], { states: ['waiting'] });
   await using other = await connect(servers.url());
   // The first run conflicts, so that a record has a metric.
   await client.space('limited').transact(async (tx) => {

@@ -157,7 +157,8 @@ export function queueStory(queue: ShownQueue): string {
   ]);
   const more = waiting - waiters.length;
   return [
-    `${waiting.toLocaleString('en-US')} ${waiting === 1 ? 'waits' : 'wait'} for ${shortened(template)}. ${queueText(queue)}`,
+    `${waiting.toLocaleString('en-US')} ${waiting === 1 ? 'waits' : 'wait'} for ${shortened(template)}`,
+    queueText(queue),
     table(['WAITER', 'ID', 'NEEDS', 'PRIORITY', 'WAITED'], rows),
     ...(more > 0 ? [`and ${more.toLocaleString('en-US')} more`] : []),
   ].join('\n');

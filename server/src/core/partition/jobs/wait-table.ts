@@ -8,6 +8,9 @@ import type { ClaimKey, Need, WaitRequest } from '../../../schema/gen/log.ts';
 const needBytes = 1_024;
 const readBytes = 96;
 const incrementBytes = 96;
+/** Each alternative of a template has a place in the index of a leader, or one for each value of a short `any_of`. */
+const placeBytes = 256;
+const placesMax = 16;
 
 /** Compiles the template of a need or a step. A million compiled ones would need too much memory. */
 export function templateOf({ template }: Pick<Need, 'template'>): Template {
@@ -30,6 +33,17 @@ export function isSameNeed(one: Need | undefined, other: Need | undefined): bool
 /** The size of their templates, in bytes. */
 export function bytesOfNeeds(wait: Pick<WaitRequest, 'need' | 'kept'>): number {
   return allNeeds(wait).reduce((sum, { template }) => sum + template.length, 0);
+}
+
+function memoryOf(need: Need): number {
+  const { template, amount } = need;
+  let places = 0;
+  for (const { matchers } of templateOf(need).alternatives) {
+    const counts = matchers.map((each) => (each.kind === 'any-of' ? each.keys.length : 1));
+    places += Math.min(Math.max(1, ...counts), placesMax);
+  }
+  const increments = amount?.earlier?.length ?? 0;
+  return needBytes + 2 * template.length + places * placeBytes + increments * incrementBytes;
 }
 
 /** The jobs of all partitions that wait for tuples of this one. Its leader enters them in its wait queue. */
@@ -99,8 +113,7 @@ export class WaitTable {
 
   #count(wait: WaitRequest, by: 1 | -1): void {
     const bytes = allNeeds(wait).reduce(
-      (sum, { template, amount }) =>
-        sum + needBytes + 2 * template.length + (amount?.earlier?.length ?? 0) * incrementBytes,
+      (sum, need) => sum + memoryOf(need),
       wait.reads?.length ? needBytes + wait.reads.length * readBytes : 0,
     );
     const total = this.heldFor(wait.space) + by * bytes;
