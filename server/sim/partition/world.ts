@@ -296,14 +296,17 @@ export class ClusterWorld {
     const { cluster, record } = this;
     const isNew = record.faultCount > this.#knownFaults;
     this.#knownFaults = record.faultCount;
+    const map = this.#seen()?.map;
+    if (isNew || map === undefined || map.pendingChange) return false;
     const isHindered = (node: ClusterNode): boolean =>
       node.isPaused ||
+      // Y4: its router holds calls until its map has caught up, which takes 10 s if it has lost a snapshot.
+      (node.host?.map.cluster.lineage.layout ?? Infinity) < map.lineage.layout ||
       this.machines.isStopping(node) ||
       node.disk.isHung ||
       Number.isFinite(node.disk.capacityBytes) ||
       cluster.nodes.some((other) => cluster.isCut(node, other));
-    const map = this.#seen()?.map;
-    return !isNew && map !== undefined && !map.pendingChange && !cluster.nodes.some(isHindered);
+    return !cluster.nodes.some(isHindered);
   }
 
   get nowMs(): number {
