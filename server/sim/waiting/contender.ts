@@ -114,8 +114,14 @@ export class Contender {
       const answer = await this.#wait({ kind: 'take', space, operation: undefined, ...take });
       const job = answer?.kind === 'found' ? answer.tuples[0] : undefined;
       if (job === undefined) await this.#failed();
+      else if (placeOf(job) && this.#calls.random.chance(1, 6)) await this.#giveBack(job);
       else if (await this.#handle(job)) return;
     }
+  }
+
+  /** Releases a woken job unstarted, as a worker does when it closes. The job must keep its turn. */
+  async #giveBack(job: StoredTuple): Promise<void> {
+    await this.#decide(endOf(space, job, { kind: 'release', retryMs: 0, isUnstarted: true }));
   }
 
   /** Returns whether the job is complete. */
