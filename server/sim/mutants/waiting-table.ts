@@ -93,6 +93,12 @@ export const waitingMutants: readonly Mutant[] = [
     'false',
   ),
   one('A2: a lost WAKE is not repeated', jobWaiters, 'wake.againAtMs <= nowMs', 'false'),
+  one(
+    'A2: a job that is released unstarted loses its turn',
+    `${partition}/jobs/job-life.js`,
+    'isPostponed || retryMs > 0',
+    'true',
+  ),
   one('A3: a step leaves its matches', finishStep, '[claim, ...takes]', '[claim]'),
   one(
     'A3: a timeout beats a match',
