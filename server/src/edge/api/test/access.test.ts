@@ -31,7 +31,9 @@ import { startSecured as start } from '../../../../test/gateway/secured.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 import { idIn, type PartitionId } from '../../../base/ids.ts';
 import { notMerged } from '../../../core/partition-leader/grid/define-calls.ts';
+import { toByteString } from '../../../schema/fields.ts';
 import type { MethodName } from '../../access/method-rights.ts';
+import { encodePlace } from '../check-codec.ts';
 
 const space = 'default';
 const now = { seconds: 0, nanos: 0 };
@@ -335,6 +337,21 @@ test('a user that can only read commits its own transactions [10.8]', async (t) 
   ]);
   const reader = (await client(await user('reader', ['read']))).space(space);
   t.is(await reader.transact((tx) => tx.count([m.string, 1])), 3);
+});
+
+test('only a user that can take can use the place of a job [10.8]', async (t) => {
+  const { address, user } = await start(t);
+  const bare = new BareClient(address, await user('writer', ['read', 'write']));
+  t.teardown(() => bare.close());
+  const need = { template: toByteString(template('a')), count: 1, takes: false };
+  const commit = (isJob: boolean) => ({
+    space,
+    transaction: { id: 1, place: encodePlace({ owner: 1, isJob, sinceMs: 1, need }) },
+    awaitConflict: true,
+    wait: {},
+  });
+  await bare.call(methods.commit, commit(false));
+  t.like(await bare.failure(methods.commit, commit(true)), { reason: 'PERMISSION_DENIED' });
 });
 
 test('errors do not tell a user which other spaces exist', async (t) => {
