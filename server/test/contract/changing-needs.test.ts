@@ -2,7 +2,7 @@
 import { t as m, type Space, type Transaction, type Writable } from '@tuplet/client';
 import test from 'ava';
 import { shareNodes } from './house.ts';
-import { Market, numbers, wayNamed } from './ways-to-wait.ts';
+import { Barrier, Market, numbers, wayNamed } from './ways-to-wait.ts';
 
 shareNodes();
 
@@ -214,6 +214,19 @@ test('an increment blocks the records that it could use, whatever bounds it has 
     const borrow = (model: string) =>
       market.finish(space.increment(['gpus', model, m.int, m.between(1, 100)], 3, -1));
     t.deepEqual([await borrow('large'), await borrow('small')], [undefined, 1]);
+  }));
+
+test('a guarded increment can refill a strict record while its waiters are served [16.4]', (t) =>
+  Market.run(t, increment, { supply: { overtake: false } }, async (market) => {
+    const barrier = new Barrier();
+    await market.join('reader', { way: wayNamed('tx.read with put in a job') });
+    await market.join('next');
+    Object.assign(market.waiter('reader'), { barrier });
+    await market.supply(2);
+    const refill = market.space.increment(['stock', 'tea', m.atMost(7)], 2, 1);
+    await market.advance(100);
+    barrier.open();
+    t.not(await market.finish(refill), undefined);
   }));
 
 test('a woken transaction that keeps reading holds up a take for at most 8 s [16.5]', (t) =>

@@ -61,7 +61,7 @@ export class Increments {
       }
       // As with `TryAcquire` of a fair semaphore.
       const isStrict = wish.demand !== 0n && waitQueue.isStrict(row);
-      if (isStrict && waiters.isKeptFrom(visitor, row, wish.demand))
+      if (isStrict && waiters.isKeptFrom(visitor, row, wish.demand, true))
         return { ...rejected('no-match'), position };
       if (!waiters.hasRoom(visitor, row, wish))
         return [...reservations.countedOn(target)].find(aheadOf({ ...visitor, isQueued: true }));

@@ -48,7 +48,7 @@ export function demandOf({ alternatives }: Template): Demand {
   return demand;
 }
 
-/** An increment uses up its field if it moves that towards a bound. */
+/** An increment uses up its field if it moves that towards a bound. The range of `t.int` only names a kind. */
 export function demandOfIncrement(
   { alternatives }: Template,
   field: number,
@@ -57,7 +57,9 @@ export function demandOfIncrement(
   const side = delta < 0 ? 'lower' : 'upper';
   const isBounded = alternatives.some(({ matchers }) => {
     const matcher = matchers[field];
-    return matcher?.kind === 'number-range' && Math.abs(Number(matcher[side])) < Infinity;
+    return (
+      matcher?.kind === 'number-range' && Math.abs(Number(matcher[side])) < Number.MAX_SAFE_INTEGER
+    );
   });
   return isBounded ? demandAt(field, side) : 0n;
 }

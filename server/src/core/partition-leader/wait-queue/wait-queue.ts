@@ -38,6 +38,8 @@ interface QueueContext {
 /** A call that asks whether it may have a tuple. */
 export interface Asker {
   readonly demand: Demand;
+  /** Set if it would fail instead of waiting. It then yields only to waiters that use up the same. */
+  readonly wouldFail?: boolean;
   /** Whether a waiter comes before it at a tuple. That is never true of itself. */
   isBehind(waiter: Waiter, tuple: TupleId): boolean;
 }
@@ -213,7 +215,7 @@ export class WaitQueue {
     const strict = this.isStrict(row) ? asker.demand : 0n;
     const keeps = (each: Lane): boolean =>
       (each.demand & strict) === 0n
-        ? canBeServed(each, row)
+        ? !asker.wouldFail && canBeServed(each, row)
         : each.head.service.judge(each.head, row) !== 'none';
     const lane = this.#first(row, bytes, keeps, strict);
     const tuple = this.#context.state.tuples.idOf(row);

@@ -269,9 +269,9 @@ export class WaitingTransactions {
     );
   }
 
-  isKeptFrom(visitor: Visitor, row: Row, demand: Demand): boolean {
+  isKeptFrom(visitor: Visitor, row: Row, demand: Demand, wouldFail = false): boolean {
     const isBehind = (other: Waiter): boolean => this.isBehind(visitor, other);
-    return this.#context.waitQueue.keepsFrom(row, { demand, isBehind });
+    return this.#context.waitQueue.keepsFrom(row, { demand, wouldFail, isBehind });
   }
 
   /** Whether a record will still match when the waiters ahead have made their increments. */
