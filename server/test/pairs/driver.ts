@@ -413,7 +413,9 @@ class Driver {
       how === 'backUp' ? backedUp(this.#client, 'jobs') : undefined,
       succeeds(this.#space.transact(change), error),
     ]);
-    const allowed = model.takeable(tenant, job);
+    const dead = await this.#space.readMany(['job', tenant, t.rest], { states: ['dead'] });
+    const isDead = ({ number }: Job): boolean => dead.some((tuple) => tuple[4] === number);
+    const allowed = model.takeable(tenant, model.jobs.filter(isDead));
     // A failed condition is reported without a check of the job's deadline.
     ok(
       job ? allowed.includes(job) || (error && job.ending) : allowed.length === 0,

@@ -212,15 +212,15 @@ export class Model {
   }
 
   /**
-   * Semantics 15.10: the jobs of a tenant that a transaction can take next. The ending ones before `found` become dead
-   * (5.27).
+   * Semantics 15.10: the jobs of a tenant that a transaction can take next. The ending ones before them become dead
+   * (5.27). Of keys with equal loads, only the server knows which it has tried: `dead` has those jobs.
    */
-  takeable(tenant: string, found: Job | undefined): Job[] {
+  takeable(tenant: string, dead: readonly Job[]): Job[] {
     const isWanted = (job: Job) => job.tenant === tenant && !(job.ending && job.hadOnDead);
     for (;;) {
       const allowed = this.#next(false, this.jobs.filter(isWanted));
-      const ending = allowed.find((job) => job.ending);
-      if (ending === undefined || allowed.some((job) => job === found)) return allowed;
+      const ending = allowed.find((job) => job.ending && dead.includes(job));
+      if (ending === undefined) return allowed;
       this.#fail(ending, 'errors', 'never');
       this.#settle();
     }
