@@ -90,6 +90,7 @@ class Space(_Blocking):
     sum = blocking(tuplet.Space.sum)
     min = blocking(tuplet.Space.min)
     max = blocking(tuplet.Space.max)
+    wait_queues = blocking(tuplet.Space.wait_queues)
 
     def transact(self, function: Callable[[Transaction], T], *, wait: Seconds | None = None) -> T:
         """See `tuplet.Space.transact`. The function runs in the calling thread."""

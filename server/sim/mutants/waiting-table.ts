@@ -70,8 +70,8 @@ export const waitingMutants: readonly Mutant[] = [
   one(
     'Q8: only the first waiter of a change runs again',
     `${leader}/waiters/reruns.js`,
-    'this.#wake(next);',
-    ';',
+    'waiters = new Set([first, ...all])',
+    'waiters = new Set([first])',
   ),
   one('A1: a new leader ignores the waits in its log', jobWaiters, 'waits.all().reverse()', '[]'),
   one(

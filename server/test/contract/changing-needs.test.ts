@@ -11,6 +11,7 @@ const wait = { wait: true } as const;
 const gpus = ['gpus', 'a', m.int, m.rest] as const;
 
 interface Story {
+  readonly isUnique?: boolean;
   readonly tuples: readonly (readonly Writable[])[];
   run(tx: Transaction): unknown;
   /** Lets the transaction commit. */
@@ -49,6 +50,24 @@ const stories: Record<string, Story> = {
     ],
     run: (tx) => numbers(2).map(() => tx.increment(['gpus', m.string, m.atLeast(3)], 2, -3, wait)),
     help: (space) => space.increment(gpus, 2, 3),
+  },
+  'an earlier increment can now choose another record': {
+    tuples: [
+      ['gpus', 'a', 0],
+      ['gpus', 'b', 1],
+    ],
+    run: (tx) =>
+      [m.string, 'b'].map((model) => tx.increment(['gpus', model, m.atLeast(1)], 2, -1, wait)),
+    help: (space) => space.increment(gpus, 2, 1),
+  },
+  'the record of an earlier increment is written anew': {
+    isUnique: true,
+    tuples: [['gpus', 'a', 0]],
+    run: (tx) => {
+      tx.increment(gpus, 2, 5, wait);
+      tx.increment(['gpus', 'a', m.atLeast(6)], 2, -6, wait);
+    },
+    help: async (space) => space.write([...(await space.take(gpus)).slice(0, 2), 1]),
   },
   'the earlier increments are floats that round': {
     tuples: [['gpus', 'a', 1.2]],
@@ -109,11 +128,12 @@ function untilCallWaits(market: Market): Promise<void> {
   });
 }
 
-for (const [title, { tuples, run, help }] of Object.entries(stories)) {
+for (const [title, { isUnique, tuples, run, help }] of Object.entries(stories)) {
   test(`a waiting job commits if ${title} [16.1]`, (t) =>
     Market.run(t, increment, {}, async (market) => {
       const { space } = market;
       let runs = 0;
+      if (isUnique) await market.finish(space.define('gpus', { key: 1, unique: true }));
       await market.finish(space.writeMany([...tuples, ['job']]));
       space.worker(['job'], async (_, claim) => {
         runs += 1;
@@ -129,6 +149,7 @@ for (const [title, { tuples, run, help }] of Object.entries(stories)) {
   test(`a waiting call commits if ${title} [16.1]`, (t) =>
     Market.run(t, increment, {}, async (market) => {
       const { space } = market;
+      if (isUnique) await market.finish(space.define('gpus', { key: 1, unique: true }));
       await market.finish(space.writeMany(tuples));
       const call = space.transact(async (tx) => void (await run(tx)));
       await untilCallWaits(market);
@@ -153,28 +174,36 @@ test('a waiting job runs again if an increment lowers what it asks for [16.1]', 
     t.is(await market.left(), 0);
   }));
 
-test('a record that often changes wakes few of the jobs that have read it and lack something else [16.3]', (t) =>
-  Market.run(t, increment, { house: { needsOneNode: 'it counts runs' } }, async (market) => {
-    const { space } = market;
-    let runs = 0;
-    await market.finish(space.writeMany([['gpus', 'a', 1], ...numbers(200).map(() => ['job'])]));
-    space.worker(['job'], async (_, claim) => {
-      await claim.complete(async (tx) => {
-        runs += 1;
-        await tx.read(['gpus', 'a', m.atLeast(1)]);
-        await tx.take(['budget']);
-      });
-    });
-    await untilJobs(market, 200, 'waiting');
-    const before = runs;
-    for (const at of numbers(20)) {
-      await market.finish(space.increment(gpus, 2, at % 2 === 0 ? -1 : 1));
-      if (at % 4 === 1) await market.finish(space.write(['budget']));
-      await market.advance(250);
-    }
-    await untilJobs(market, 195, 'any');
-    t.true(runs - before <= 40, `20 changes have caused ${runs - before} runs`);
-  }));
+for (const partitions of [1, 16])
+  test(`a busy record wakes few of the jobs that have read it and lack something else, in ${partitions} partitions [16.3]`, (t) =>
+    Market.run(
+      t,
+      increment,
+      { house: { partitions, needsOneNode: 'it counts runs' } },
+      async (market) => {
+        const { space } = market;
+        let runs = 0;
+        await market.finish(
+          space.writeMany([['gpus', 'a', 1], ...numbers(200).map(() => ['job'])]),
+        );
+        space.worker(['job'], async (_, claim) => {
+          await claim.complete(async (tx) => {
+            runs += 1;
+            await tx.read(['gpus', 'a', m.atLeast(1)]);
+            await tx.take(['budget']);
+          });
+        });
+        await untilJobs(market, 200, 'waiting');
+        const before = runs;
+        for (const at of numbers(20)) {
+          await market.finish(space.increment(gpus, 2, at % 2 === 0 ? -1 : 1));
+          if (at % 4 === 1) await market.finish(space.write(['budget']));
+          await market.advance(250);
+        }
+        await untilJobs(market, 195, 'any');
+        t.true(runs - before <= 40, `20 changes have caused ${runs - before} runs`);
+      },
+    ));
 
 for (const way of [increment, wayNamed('waitFor')]) {
   test(`${way.name}: a new priority applies to the jobs that already wait [7.14, 16.2]`, (t) =>
@@ -214,6 +243,77 @@ test('an increment blocks the records that it could use, whatever bounds it has 
     const borrow = (model: string) =>
       market.finish(space.increment(['gpus', model, m.int, m.between(1, 100)], 3, -1));
     t.deepEqual([await borrow('large'), await borrow('small')], [undefined, 1]);
+  }));
+
+test('a job stops blocking a strict record when it has lost its budget [16.4]', (t) =>
+  Market.run(t, increment, { supply: { overtake: false } }, async (market) => {
+    const { space } = market;
+    await market.supply(7);
+    await market.finish(space.writeMany([['budget', 8], ['job']]));
+    space.worker(['job'], async (_, claim) => {
+      await claim.complete((tx) => {
+        tx.increment(['budget', m.atLeast(8)], 1, -8, wait);
+        tx.increment(['stock', 'tea', m.atLeast(8)], 2, -8, wait);
+      });
+    });
+    await untilJobs(market, 1, 'waiting');
+    await market.advance(20);
+    await market.join('small');
+    for (const _ of numbers(10)) await market.advance(500);
+    t.deepEqual(market.served, []);
+    await market.finish(space.increment(['budget', m.int], 1, -3));
+    await market.untilServed(1);
+  }));
+
+test('a job keeps blocking a strict record while it runs again after a change of itself [16.4]', (t) =>
+  Market.run(t, increment, { supply: { overtake: false } }, async (market) => {
+    await market.join('large', { amount: 4 });
+    await market.join('small');
+    await market.supply(2);
+    await market.finish(market.space.increment(['order', 'large', 'large', m.int], 3, 1));
+    await market.untilWaiting('large');
+    await market.settle();
+    t.deepEqual(market.served, []);
+  }));
+
+test('after a price falls, the waiter with the highest priority runs first [16.2]', (t) =>
+  Market.run(t, increment, {}, async (market) => {
+    const { space } = market;
+    await market.supply(1);
+    await market.finish(space.define('job', { priority: 1 }));
+    await market.finish(space.write(['price', 5]));
+    space.worker(['job', m.int], async ([, priority], claim) => {
+      await claim.complete(async (tx) => {
+        const [, price] = await tx.read(['price', m.int]);
+        tx.increment(['stock', 'tea', m.atLeast(price)], 2, -price, wait);
+        tx.write(['sold', priority]);
+      });
+    });
+    for (const priority of numbers(3)) {
+      await market.finish(space.write(['job', priority]));
+      await untilJobs(market, priority + 1, 'waiting');
+    }
+    await market.settle();
+    await market.finish(space.increment(['price', 5], 1, -4));
+    t.deepEqual(await market.finish(space.read(['sold', m.int])), ['sold', 2]);
+  }));
+
+test('a job that has taken from an ordered key sleeps while it lacks something else [16.3]', (t) =>
+  Market.run(t, increment, {}, async (market) => {
+    const { space } = market;
+    let runs = 0;
+    await market.finish(space.define('part', { key: 1, ordered: true }));
+    await market.finish(space.writeMany([['part', 'a'], ['part', 'a'], ['job']]));
+    space.worker(['job'], async (_, claim) => {
+      runs += 1;
+      await claim.complete(async (tx) => {
+        await tx.takeMany(['part', m.string], { min: 1, limit: 5 });
+        await tx.take(['budget']);
+      });
+    });
+    await untilJobs(market, 1, 'waiting');
+    for (const _ of numbers(10)) await market.advance(300);
+    t.is(runs, 1);
   }));
 
 test('a guarded increment can refill a strict record while its waiters are served [16.4]', (t) =>

@@ -178,6 +178,8 @@ class Driver {
   async compareTuples(): Promise<string> {
     const { model } = this;
     const tuples = await this.#read();
+    for (const job of model.jobs)
+      if (model.mayBeSkipped(job) && this.#meta(job)?.state !== 'waiting') model.wake(job);
     const numbers = (tag: string) => tuples.filter(([its]) => its === tag).map((one) => one.at(-1));
     const actual = this.#stored.map((tuple) => {
       const { state, failures } = metaOf(tuple) ?? {};

@@ -37,6 +37,8 @@ export interface Job extends Version {
   wasTaken: boolean;
   /** Whether it continues after a wait, which a rate does not count. */
   isResuming?: boolean;
+  /** Whether its transaction was woken, and has not run since. */
+  isAwaited?: boolean;
   /** Whether the worker of its last claim had `onDead`. */
   hadOnDead: boolean;
   errors: number;
@@ -403,6 +405,7 @@ export class Model {
     if (!this.#return(job) || job.ending !== ending) return;
     Object.assign(job, { wait: { name, count }, dueMs: this.#nowMs + ms, ...noFailures });
     job.isResuming = true;
+    job.isAwaited = false;
     if (name === 'sleep') job.steps[name] = [];
   }
 
@@ -465,14 +468,21 @@ export class Model {
   #settle(): void {
     for (const job of this.jobs)
       if (job.claim === undefined && job.leaseEndMs <= this.#nowMs) this.#remove(job, 'expired');
-    for (const job of this.jobs) this.#wake(job);
+    for (const job of this.jobs) if (!this.mayBeSkipped(job)) this.wake(job);
   }
 
-  #wake(job: Job): void {
+  /** Semantics 16.5: while a woken job is missing, the server may or may not wake the others. */
+  mayBeSkipped(job: Job): boolean {
+    return job.wait?.name === 'takeSignal' && this.jobs.some((one) => one !== job && one.isAwaited);
+  }
+
+  /** Ends a delay or a wait that is over. */
+  wake(job: Job): void {
     const count = job.wait?.count ?? 0;
     const found = this.signals.filter(([, number]) => number === job.number).slice(0, count);
     const taken = found.length === count ? found : [];
     if (taken.length === 0 && (job.dueMs ?? Infinity) > this.#nowMs) return;
+    job.isAwaited ||= job.wait?.name === 'takeSignal';
     // A transaction takes its signal only when it runs again.
     if (job.wait !== undefined && job.wait.name !== 'takeSignal') {
       this.signals = this.signals.filter((signal) => !taken.includes(signal));

@@ -60,7 +60,9 @@ async function showQueues({ space, show }: Session, text: string): Promise<numbe
   for (const [at, queue] of queues.entries())
     show(queueJson(queue), `${at > 0 ? '\n' : ''}${queueStory(queue)}`);
   if (queues.length > 0) return exitCodes.ok;
-  say(`tuplet: no job or transaction in space ${space.name} waits for ${shortened(text)}`);
+  say(
+    `tuplet: no job or transaction in space ${space.name} waits for ${shortened(text)}; name the thing that jobs need, or no template for all`,
+  );
   return exitCodes.nothing;
 }
 

@@ -237,6 +237,7 @@ export class OpenReads implements RowObserver {
     space: SpaceId,
     ids: readonly ReadId[],
     onChanged: (cause: TupleId | 0) => void,
+    lacksOther: boolean,
   ): () => void {
     const { charges, parked, nowMs } = this.#context;
     let reads = this.allOf(space, ids);
@@ -260,7 +261,9 @@ export class OpenReads implements RowObserver {
       read.onChanged = changed;
       this.#unreserve(read);
       charges.set(read, chargeOfRead(read, 'waits'));
-      if (read.set.isHeldBack) this.#ends.set(read.counter, nowMs + heldBackMs);
+      // More matches of a successful take cannot help a transaction that lacks something else.
+      const isSatisfied = lacksOther && (read.taken?.length ?? 0) > 0;
+      if (read.set.isHeldBack && !isSatisfied) this.#ends.set(read.counter, nowMs + heldBackMs);
       else this.#ends.delete(read.counter);
     }
     return () => {

@@ -76,6 +76,11 @@ export class WaitQueue {
     return this.#due.size > 0;
   }
 
+  /** Q6: the lanes whose first waiters block later ones. */
+  get blocking(): ReadonlySet<Lane> {
+    return this.#blocking;
+  }
+
   /** Whether a waiter may want a tuple in this state. Only takes need a ready one. */
   mayWant(row: Row): boolean {
     const { rows } = this.#context.state.tuples;
@@ -124,6 +129,12 @@ export class WaitQueue {
   /** Lets the first waiter of a lane search soon. */
   recheck(lane: Lane): void {
     if (lane.first !== undefined) this.#due.add(lane.space, lane);
+  }
+
+  /** Call it when the first waiter of a lane replaces one of the same transaction, which has blocked since this time. */
+  keepBlocking(lane: Lane, sinceMs: number): void {
+    lane.blocksSinceMs = sinceMs;
+    this.#blocking.add(lane);
   }
 
   /** Call it when waiters that have kept tuples from others may no longer do so. */

@@ -8,110 +8,106 @@ export const headStartMs = 200;
 /** While a change only makes waiters run in vain, one of them is woken after each such time, in ms. */
 const trickleMs = 1_000;
 
+/** The tuple that has changed, or 0 if that is unknown. Waiters without a need have `retry`. */
+type Cause = TupleId | 0 | 'retry';
+
 /** The waiters of one change. */
 interface Batch {
-  /** Its key in `#byCause`. Undefined for waiters without a need. */
-  readonly cause: TupleId | 0 | undefined;
+  readonly cause: Cause;
+  /** Those that are still asleep, in the order in which they are woken. */
   readonly waiters: Set<TransactionWaiter>;
-  /** Q5: the groups of the first waiters that have not come back in time. */
+  /** Those that were woken ahead of the others, until they are back or late. */
+  readonly running: Set<TransactionWaiter>;
+  /** Q5: the groups of those that were late. */
   readonly lateGroups: Set<number | undefined>;
-  /** The one that was woken ahead of the others, until it is back. */
-  first: TransactionWaiter | undefined;
   /** In monotonic ms. */
   dueMs: number;
 }
 
 /**
- * After a change, wakes one waiter first, and the others when it has left. But a waiter with a need mostly still lacks
- * that. So unless the change alone has let the first one finish, such waiters are woken one per second.
+ * After a change, wakes the first waiter, and the others when it is back. But a waiter with a need mostly still lacks
+ * that. So such waiters are woken one per second, and two more for each one that the change alone has let finish.
  */
 export class Reruns {
   readonly #wake: (waiter: TransactionWaiter) => void;
-  /** Those without a need, since the last `flush`. */
-  #retrying: TransactionWaiter[] = [];
+  /** The waiters that were added since the last `flush`, and have no batch. */
+  readonly #added = new Map<Cause, TransactionWaiter[]>();
   readonly #batches = new Set<Batch>();
-  /** The batches of waiters with a need, by the tuple that has changed. Under 0 if that is unknown. */
-  readonly #byCause = new Map<TupleId | 0, Batch>();
-  readonly #byFirst = new Map<TransactionWaiter, Batch>();
+  /** The batches of waiters with a need. */
+  readonly #byCause = new Map<Cause, Batch>();
+  readonly #byRunning = new Map<TransactionWaiter, Batch>();
 
   constructor(wake: (waiter: TransactionWaiter) => void) {
-    this.#wake = (waiter) => waiter.isGone || wake(waiter);
+    this.#wake = wake;
   }
 
   get size(): number {
-    return this.#batches.size + this.#retrying.length;
+    return this.#batches.size + this.#added.size;
   }
 
-  add(waiter: TransactionWaiter, cause: TupleId | 0, nowMs: number): void {
-    if (waiter.need === undefined) {
-      this.#retrying.push(waiter);
-      return;
-    }
-    const known = this.#byCause.get(cause);
-    const batch = known ?? batchOf(cause, []);
-    batch.waiters.add(waiter);
-    this.#byCause.set(cause, batch);
-    if (known === undefined) this.#sendFirst(batch, nowMs + trickleMs);
+  add(waiter: TransactionWaiter, changed: TupleId | 0): void {
+    const cause = waiter.need === undefined ? 'retry' : changed;
+    const batch = this.#byCause.get(cause);
+    if (batch !== undefined) batch.waiters.add(waiter);
+    else if (this.#added.has(cause)) this.#added.get(cause)?.push(waiter);
+    else this.#added.set(cause, [waiter]);
   }
 
   flush(nowMs: number): void {
-    if (this.#retrying.length === 0) return;
-    const all = this.#retrying.sort(compareRanked);
-    this.#retrying = [];
-    const first = all.reduce((best, each) =>
-      each.share?.rivals === best.share?.rivals && isEarlier(each, best) ? each : best,
-    );
-    first.share?.charge();
-    if (all.length === 1) this.#wake(first);
-    else this.#sendFirst(batchOf(undefined, [first, ...all]), nowMs + headStartMs);
+    for (const [cause, all] of this.#added) {
+      const first = all
+        .sort(compareRanked)
+        .reduce((best, each) =>
+          each.share?.rivals === best.share?.rivals && isEarlier(each, best) ? each : best,
+        );
+      const waiters = new Set([first, ...all]);
+      const dueMs = nowMs + (cause === 'retry' ? headStartMs : trickleMs);
+      const batch: Batch = { cause, waiters, running: new Set(), lateGroups: new Set(), dueMs };
+      this.#batches.add(batch);
+      if (cause === 'retry') first.share?.charge();
+      else this.#byCause.set(cause, batch);
+      this.#send(batch, 1);
+      if (cause === 'retry' && waiters.size === 0) this.#end(batch);
+    }
+    this.#added.clear();
   }
 
   /** Call it when a waiter has left, or waits again. */
   returned(waiter: TransactionWaiter, waitsAgain: boolean): void {
-    const batch = this.#byFirst.get(waiter);
+    const batch = this.#byRunning.get(waiter);
     if (batch === undefined) return;
-    this.#byFirst.delete(waiter);
-    batch.first = undefined;
-    const hasHelped = !waitsAgain && waiter.wokenFor === undefined;
-    if (hasHelped || batch.cause === undefined) this.#wakeAll(batch);
+    this.#byRunning.delete(waiter);
+    batch.running.delete(waiter);
+    if (batch.cause === 'retry') this.#end(batch);
+    else if (!waitsAgain && waiter.wokenFor === undefined) this.#send(batch, 2);
   }
 
   tick(nowMs: number): void {
-    for (const batch of [...this.#batches]) {
+    for (const batch of this.#batches) {
       if (batch.dueMs > nowMs) continue;
-      if (batch.cause === undefined) this.#wakeAll(batch);
-      if (batch.first !== undefined) {
-        batch.lateGroups.add(batch.first.group);
-        this.#byFirst.delete(batch.first);
-      }
-      this.#sendFirst(batch, nowMs + trickleMs);
+      for (const { group } of batch.running) batch.lateGroups.add(group);
+      batch.dueMs = nowMs + trickleMs;
+      if (batch.cause === 'retry' || batch.waiters.size === 0) this.#end(batch);
+      else this.#send(batch, 1);
     }
   }
 
-  #sendFirst(batch: Batch, dueMs: number): void {
-    const first = takeNext(batch);
-    batch.first = first;
-    batch.dueMs = dueMs;
-    if (first === undefined) {
-      this.#batches.delete(batch);
-      if (batch.cause !== undefined) this.#byCause.delete(batch.cause);
-      return;
+  #send(batch: Batch, count: number): void {
+    for (let left = count; left > 0; left -= 1) {
+      const waiter = takeNext(batch);
+      if (waiter === undefined) return;
+      batch.running.add(waiter);
+      this.#byRunning.set(waiter, batch);
+      this.#wake(waiter);
     }
-    this.#batches.add(batch);
-    this.#byFirst.set(first, batch);
-    this.#wake(first);
   }
 
-  #wakeAll(batch: Batch): void {
-    if (batch.first !== undefined) this.#byFirst.delete(batch.first);
-    batch.first = undefined;
-    for (const next of batch.waiters) this.#wake(next);
-    batch.waiters.clear();
+  #end(batch: Batch): void {
+    this.#batches.delete(batch);
+    this.#byCause.delete(batch.cause);
+    for (const waiter of batch.running) this.#byRunning.delete(waiter);
+    for (const next of batch.waiters) if (!next.isGone) this.#wake(next);
   }
-}
-
-function batchOf(cause: Batch['cause'], waiters: readonly TransactionWaiter[]): Batch {
-  return { cause, waiters: new Set(waiters), lateGroups: new Set(), first: undefined, dueMs: 0 };
 }
 
 /** Removes the first waiter that is still asleep. Prefers one whose workers may be alive. */

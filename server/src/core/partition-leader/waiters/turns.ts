@@ -2,7 +2,8 @@
 import { matching, numberOf } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { Slot, TupleId } from '../../../base/ids.ts';
-import type { Row } from '../../partition/store/rows.ts';
+import type { EarlierIncrement } from '../../../schema/gen/log.ts';
+import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { lookupBytes } from '../search/comparison-budget.ts';
 import { compareRanked } from '../search/ranked-list.ts';
@@ -105,6 +106,9 @@ export class Turns implements Service<TransactionWaiter> {
     const { state, locks, reservations, waitQueue } = this.#context;
     const tuple = state.tuples.idOf(row);
     const bytes = state.tuples.bytesOf(row);
+    // This record may have replaced one that the transaction increments before. Only a new run can tell.
+    const isGone = (each: EarlierIncrement): boolean => state.tuples.rowOf(each.tuple) === noRow;
+    if (waiter.need?.amount?.earlier?.some(isGone)) return 'fits';
     if (!waiter.accepts(tuple, bytes)) return 'lacks';
     const later = this.#context.amounts.after(tuple, bytes);
     if (later !== bytes && !waiter.accepts(tuple, later)) return 'lacks';

@@ -19,6 +19,7 @@ import { FairShares } from '../wait-queue/fair-shares.ts';
 import type { Demand, Waiter } from '../wait-queue/lane.ts';
 import { plus } from '../wait-queue/pending-amounts.ts';
 import { aheadOf, type Contender, type Reservation } from '../wait-queue/reservations.ts';
+import { Doubts } from './doubts.ts';
 import { afterEarlier, amountOf, matches } from './needs.ts';
 import { Reruns } from './reruns.ts';
 import { ownerOf, TransactionWaiter, type WaiterOptions } from './transaction-waiter.ts';
@@ -60,6 +61,7 @@ export class WaitingTransactions {
   readonly #turns: Turns;
   readonly #shares: FairShares;
   readonly #reruns: Reruns;
+  readonly #doubts: Doubts;
   /** By space, because a client can make up a place, and then by owner. */
   readonly #bySpace = new Map<SpaceId, Map<number, TransactionWaiter>>();
   readonly #keeping = new Set<TransactionWaiter>();
@@ -70,6 +72,7 @@ export class WaitingTransactions {
     this.#turns = new Turns(context);
     this.#shares = new FairShares((share) => context.waitQueue.reorder(share));
     this.#reruns = new Reruns((waiter) => this.#turns.wake(waiter));
+    this.#doubts = new Doubts(context, (waiter) => this.#turns.wake(waiter));
   }
 
   get count(): number {
@@ -77,7 +80,8 @@ export class WaitingTransactions {
   }
 
   get needsTicks(): boolean {
-    return this.#turns.needsTicks || this.#reruns.size + this.#keeping.size > 0;
+    const hasTimers = this.#reruns.size + this.#keeping.size > 0;
+    return hasTimers || this.#turns.needsTicks || this.#doubts.needsTicks;
   }
 
   get(space: SpaceId, owner: number): TransactionWaiter | undefined {
@@ -102,6 +106,7 @@ export class WaitingTransactions {
   enter(waiter: TransactionWaiter, entering: Entering): void {
     const last = this.get(waiter.space, waiter.owner);
     const isInVain = isSameNeed(last?.need, waiter.need);
+    const blocksSinceMs = last?.lane?.head === last ? last?.lane?.blocksSinceMs : undefined;
     if (entering.fairKey !== undefined) {
       const thing = waiter.need ? nameOfFixedValues(waiter.query.template) : '';
       waiter.share = this.#shares.join(`${waiter.space} ${thing}`, entering.fairKey);
@@ -119,6 +124,9 @@ export class WaitingTransactions {
     this.#bySpace.set(waiter.space, byOwner.set(waiter.owner, waiter));
     if (last === undefined) this.#count += 1;
     this.#turns.enqueue(waiter);
+    if (isInVain && blocksSinceMs !== undefined && waiter.lane?.head === waiter)
+      this.#context.waitQueue.keepBlocking(waiter.lane, blocksSinceMs);
+    this.#doubts.add(waiter);
     this.#watch(waiter, entering);
   }
 
@@ -144,11 +152,12 @@ export class WaitingTransactions {
     const changed = (cause: TupleId | 0): void => {
       waiter.isStale = true;
       if (onlyReads) this.#turns.wake(waiter);
-      else this.#reruns.add(waiter, cause, this.#context.nowMs);
+      else this.#reruns.add(waiter, cause);
     };
     const isLost = reads?.some((read) => read.leadership !== leadership);
     if (reads === undefined || isLost) this.#turns.wake(waiter);
-    else if (reads.length > 0) waiter.unwatch = openReads.watch(waiter.space, reads, changed);
+    else if (reads.length > 0)
+      waiter.unwatch = openReads.watch(waiter.space, reads, changed, waiter.need !== undefined);
   }
 
   /** Treats a waiter as woken, because another partition has done that or its time is over. */
@@ -182,6 +191,7 @@ export class WaitingTransactions {
     }
     if (waiter.share !== undefined) this.#shares.leave(waiter.share);
     waiter.unwatch?.();
+    this.#doubts.delete(waiter);
     waiter.waker.stop(waiter);
     this.#reruns.returned(waiter, waitsAgain);
   }
@@ -196,6 +206,7 @@ export class WaitingTransactions {
     const { nowMs } = this.#context;
     this.#turns.tick();
     this.#reruns.tick(nowMs);
+    this.#doubts.tick();
     for (const keeper of this.#keeping) {
       if ((keeper.keepsUntilMs ?? nowMs) > nowMs) continue;
       keeper.isGone = true;

@@ -561,7 +561,7 @@ export function waitAgain(state: JobParts, { job, failure }: WaitAgainCommand): 
 export function reconsiderWait(state: JobParts, row: Row): void {
   const { wait } = state.jobs.of(row);
   if (wait === undefined || !isWaiting(state, row) || wait.hasTimedOut || wait.isWoken) return;
-  if (wait.name === '') redriveWait(state, row);
+  if (wait.name === '') wakeJob(state, row);
   else enterWait(state, row, wait, 0);
 }
 

@@ -118,7 +118,11 @@ function answerOf(
   if (failure.reason !== 'MUST_WAIT' || change?.kind !== 'increment') return named;
   const [nowMs = 0, isStrict, ...targets] = outcome.rejection.values.map(Number);
   const { field, delta } = change;
-  const amount = { field, delta: decodeValue(delta), earlier: earlierOf(changes, targets) };
+  const followsOthers =
+    changes.slice(0, position).some((each) => each.kind === 'increment' && each.willWait) ||
+    undefined;
+  const earlier = earlierOf(changes, targets);
+  const amount = { field, delta: decodeValue(delta), earlier, followsOthers };
   const template = toByteString(change.template);
   const need = { template, count: 1, takes: false, amount, isStrict: isStrict === 1 || undefined };
   return { ...named, place: nextPlace(ports, number, space, last, { need, nowMs }) };
