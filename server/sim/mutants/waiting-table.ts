@@ -73,6 +73,12 @@ export const waitingMutants: readonly Mutant[] = [
     'waiters = new Set([first, ...all])',
     'waiters = new Set([first])',
   ),
+  one(
+    'Q9: a waiter that blocks others never runs again',
+    transactions,
+    'this.#doubts.tick();',
+    ';',
+  ),
   one('A1: a new leader ignores the waits in its log', jobWaiters, 'waits.all().reverse()', '[]'),
   one(
     'A1: a split gives its child no waits',

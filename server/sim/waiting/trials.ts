@@ -89,6 +89,17 @@ export const trials: Readonly<Record<string, Trial>> = {
     return site.running.size > 0;
   },
 
+  'a job that has lost one thing keeps blocking another (Q9)': async (site, sleep) => {
+    const wants = [...job('tx.increment', 'stock').wants, ...job('tx.increment', 'gpus', 2).wants];
+    await Promise.all([site.deliver('stock', 1), site.deliver('gpus', 1)]);
+    site.enter({ isJob: true, wants, priority: 1 });
+    await sleep(500);
+    const small = site.enter(job('tx.increment', 'gpus'));
+    site.enter(job('tx.increment', 'stock'));
+    await sleep(3_000);
+    return !isServed(small);
+  },
+
   'a timeout beats a match that has come in time (A3)': async (site, sleep) => {
     // The seat is reserved for the orphan until after the timeout, so only the last search can find it.
     site.enter(job('tx.take', 'seats', 1, { isOrphan: true, priority: 1 }));

@@ -117,7 +117,16 @@ export class Model {
 
   /** Semantics 7.14. */
   define(options: Options): void {
+    const { hasPriority, fairness } = this.settings;
     this.settings = { ...this.settings, ...options };
+    if (hasPriority !== this.settings.hasPriority || fairness !== this.settings.fairness)
+      for (const job of this.jobs) this.#rerun(job);
+  }
+
+  /** Semantics 7.14 and 15.6: a job that waits in a transaction may now have another place, or need something else. */
+  #rerun(job: Job): void {
+    if (job.wait?.name === 'takeSignal')
+      Object.assign(job, { wait: undefined, dueMs: undefined, isAwaited: true });
   }
 
   matches({ tenant, page }: Pick<Version, 'tenant' | 'page'>): Job[] {
@@ -147,6 +156,7 @@ export class Model {
     else if (job.wait === undefined && Object.keys(job.steps).length === 0)
       Object.assign(job, fresh(this.#nowMs, this.#nowMs));
     else if (job.wait === undefined) this.#revive(job);
+    else this.#rerun(job);
     this.#settle();
   }
 

@@ -19,7 +19,7 @@ import { encodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import { packRecord } from '../../node/storage/file-store.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '20 b1a04ce8be093319';
+const pinned = '20 2cfcdad268470397';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {

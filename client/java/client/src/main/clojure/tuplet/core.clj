@@ -429,7 +429,7 @@
   (.stop (.jobs space) (->template template) ^String reason))
 
 (defn redrive! "Retries all matching jobs that have failed. Returns their number." [^Space space template]
-  (.redrive (.jobs space) (->template template)))
+  (.redrive (.jobs space) (->template template) (constants State nil)))
 
 ;;; Events, views and schedules
 
