@@ -73,7 +73,7 @@ class Transaction(Queries):
         """Returns a match. If there is none, or earlier waiters get it, waits in a wait queue.
 
         That discards this run. The function runs again when its turn comes, or when something
-        changes that it has read. In a worker, the job waits without its worker,
+        that it has read changes. In a worker, the job waits without its worker,
         and its handler later runs from the start.
         """
         search = search_of(template, (), order_by, descending)

@@ -49,7 +49,7 @@ export interface Transaction {
 
   /**
    * Returns a matching tuple. If there is none, or earlier waiters get it, discards this run and waits in a wait queue.
-   * The function runs again when its turn comes, or when something changes that it has read. In a
+   * The function runs again when its turn comes, or when something that it has read changes. In a
    * worker, the job waits without its worker, and its handler later runs again from the start.
    */
   read<const From extends Template>(

@@ -34,8 +34,8 @@ export const waitingMutants: readonly Mutant[] = [
   one(
     'Q3: a newcomer passes the waiters of a record',
     transactions,
-    'isPromised(visitor, row, wish) {',
-    'isPromised(visitor, row, wish) { return false;',
+    'isPromised(visitor, row, request) {',
+    'isPromised(visitor, row, request) { return false;',
   ),
   one(
     'Q3: an earlier waiter leaves a later one its reservation',
@@ -76,7 +76,7 @@ export const waitingMutants: readonly Mutant[] = [
   one(
     'Q9: a waiter that blocks others never runs again',
     transactions,
-    'this.#doubts.tick();',
+    'this.#periodic.tick();',
     ';',
   ),
   one('A1: a new leader ignores the waits in its log', jobWaiters, 'waits.all().reverse()', '[]'),

@@ -60,6 +60,20 @@ const stories: Record<string, Story> = {
       [m.string, 'b'].map((model) => tx.increment(['gpus', model, m.atLeast(1)], 2, -1, wait)),
     help: (space) => space.increment(gpus, 2, 1),
   },
+  'an earlier increment can now choose the record that it waits for': {
+    tuples: [
+      ['gpus', 'a', 0, 0],
+      ['gpus', 'b', 0, 1],
+    ],
+    run: (tx) => {
+      tx.increment(['gpus', m.string, m.int, m.atLeast(1)], 2, 1);
+      tx.increment(['gpus', 'a', m.atLeast(1), m.int], 2, -1, wait);
+    },
+    help: async (space) => {
+      await space.increment(['gpus', 'b', m.int, m.int], 3, -1);
+      await space.increment(gpus, 3, 1);
+    },
+  },
   'the record of an earlier increment is written anew': {
     isUnique: true,
     tuples: [['gpus', 'a', 0]],
@@ -276,6 +290,41 @@ test('a job keeps blocking a strict record while it runs again after a change of
     t.deepEqual(market.served, []);
   }));
 
+/** Three GPUs are free, and a job that needs four blocks a small one. `unit` is the amount of a GPU. */
+async function blockSmallJob(market: Market, unit: bigint, before: Story['run']): Promise<void> {
+  const { space } = market;
+  await market.finish(space.define('gpus', { key: 1, unique: true, overtake: false }));
+  await market.finish(space.write(['gpus', 'a', 3n * unit, 0]));
+  space.worker(['job', m.int], async ([, size], claim) => {
+    await claim.complete(async (tx) => {
+      const amount = BigInt(size) * unit;
+      await before(tx);
+      tx.increment(['gpus', 'a', m.atLeast(amount), m.int], 2, -amount, wait);
+    });
+  });
+  for (const [at, size] of [4, 1].entries()) {
+    await market.finish(space.write(['job', size]));
+    await untilJobs(market, at + 1, 'waiting');
+    await market.advance(20);
+  }
+}
+
+const disturbances: Record<string, (space: Space) => Promise<unknown>> = {
+  'its record is written anew': async (space) => space.write(await space.take(['gpus', m.rest])),
+  'both get a priority': (space) => space.define('job', { priority: 1 }),
+};
+
+for (const [title, disturb] of Object.entries(disturbances))
+  for (const unit of [1n, 10n ** 18n])
+    test(`with units of ${unit}, a large job keeps blocking a small one if ${title} [16.4]`, (t) =>
+      Market.run(t, increment, {}, async (market) => {
+        await blockSmallJob(market, unit, (tx) => tx.increment(['gpus', 'a', m.any, m.int], 3, 1));
+        await market.finish(disturb(market.space));
+        await market.settle();
+        await untilJobs(market, 2, 'waiting');
+        t.is(await market.finish(market.space.count(['job', 1])), 1);
+      }));
+
 test('after a price falls, the waiter with the highest priority runs first [16.2]', (t) =>
   Market.run(t, increment, {}, async (market) => {
     const { space } = market;
@@ -298,7 +347,7 @@ test('after a price falls, the waiter with the highest priority runs first [16.2
     t.deepEqual(await market.finish(space.read(['sold', m.int])), ['sold', 2]);
   }));
 
-test('a job that has taken from an ordered key sleeps while it lacks something else [16.3]', (t) =>
+test('a job that has taken from an ordered key rarely runs while it lacks something else [16.3]', (t) =>
   Market.run(t, increment, {}, async (market) => {
     const { space } = market;
     let runs = 0;
@@ -313,7 +362,7 @@ test('a job that has taken from an ordered key sleeps while it lacks something e
     });
     await untilJobs(market, 1, 'waiting');
     for (const _ of numbers(10)) await market.advance(300);
-    t.is(runs, 1);
+    t.is(runs, 2);
   }));
 
 test('a guarded increment can refill a strict record while its waiters are served [16.4]', (t) =>

@@ -61,7 +61,7 @@ async function showQueues({ space, show }: Session, text: string): Promise<numbe
     show(queueJson(queue), `${at > 0 ? '\n' : ''}${queueStory(queue)}`);
   if (queues.length > 0) return exitCodes.ok;
   say(
-    `tuplet: no job or transaction in space ${space.name} waits for ${shortened(text)}; name the thing that jobs need, or no template for all`,
+    `tuplet: no job or transaction in space ${space.name} waits for ${shortened(text)}; pass the template of a resource, or omit it to list all queues`,
   );
   return exitCodes.nothing;
 }

@@ -237,7 +237,7 @@ export class OpenReads implements RowObserver {
     space: SpaceId,
     ids: readonly ReadId[],
     onChanged: (cause: TupleId | 0) => void,
-    lacksOther: boolean,
+    hasNeed: boolean,
   ): () => void {
     const { charges, parked, nowMs } = this.#context;
     let reads = this.allOf(space, ids);
@@ -261,9 +261,8 @@ export class OpenReads implements RowObserver {
       read.onChanged = changed;
       this.#unreserve(read);
       charges.set(read, chargeOfRead(read, 'waits'));
-      // More matches of a successful take cannot help a transaction that lacks something else.
-      const isSatisfied = lacksOther && (read.taken?.length ?? 0) > 0;
-      if (read.set.isHeldBack && !isSatisfied) this.#ends.set(read.counter, nowMs + heldBackMs);
+      // Q9 reruns a waiter with a need less often.
+      if (read.set.isHeldBack && !hasNeed) this.#ends.set(read.counter, nowMs + heldBackMs);
       else this.#ends.delete(read.counter);
     }
     return () => {

@@ -78,18 +78,6 @@ export function compareQueues(one: Sortable, other: Sortable): number {
 
 type Sortable = Pick<ListedQueue, 'takes' | 'waiting' | 'sinceMs'>;
 
-/** False if one template fixes a value that the other rejects. */
-export function mayOverlap(one: Template, other: Template): boolean {
-  const allows = ({ matchers }: CompiledPattern, fixing: CompiledPattern): boolean =>
-    matchers.every((matcher, field) => {
-      const value = fixedValue(fixing.matchers[field]);
-      return value === null || matchValue(matcher, value.bytes, value.start, value.end);
-    });
-  return one.alternatives.some((mine) =>
-    other.alternatives.some((its) => allows(mine, its) && allows(its, mine)),
-  );
-}
-
 /** How far a tuple is from matching a pattern. `offsets` must have its fields. */
 export function differenceOf(
   pattern: CompiledPattern,

@@ -17,11 +17,11 @@ import type { SlicedSearch } from '../search/searches.ts';
 import type { Takes } from '../tuples/takes.ts';
 import type { Waiter } from '../wait-queue/lane.ts';
 import type { JobWaiters } from '../waiters/job-waiters.ts';
-import { withoutBounds } from '../waiters/needs.ts';
+import { mayOverlap, withoutBounds } from '../waiters/needs.ts';
 import { compileBytes, TransactionWaiter } from '../waiters/transaction-waiter.ts';
 import type { WaitingTransactions } from '../waiters/waiting-transactions.ts';
 import { FirstWaiters, hasTurn, WaitersAhead } from './serving-order.ts';
-import { compareQueues, mayOverlap, thingOf } from './things.ts';
+import { compareQueues, thingOf } from './things.ts';
 
 /** A listing follows this many things that are taken, and as many records. Those with the oldest waiters get in. */
 const thingsMax = 500;

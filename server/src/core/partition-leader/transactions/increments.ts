@@ -1,6 +1,5 @@
 /** Keeps the increments of a commit from passing the waiters of their records (protocol Q3, Q6). */
-import { decodeValue } from '@tuplet/proto';
-import { groupBy } from '../../../base/group-by.ts';
+import { decodeValue, type Template } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type {
   EarlierIncrement,
@@ -18,10 +17,15 @@ import {
   afterEarlier,
   amountOf,
   matches,
+  mayOverlap,
   namesStrictTag,
   withoutAmounts,
 } from '../waiters/needs.ts';
-import type { Visitor, WaitingTransactions, Wish } from '../waiters/waiting-transactions.ts';
+import type {
+  RecordRequest,
+  Visitor,
+  WaitingTransactions,
+} from '../waiters/waiting-transactions.ts';
 
 export class Increments {
   readonly #context: LeaderContext;
@@ -36,7 +40,7 @@ export class Increments {
   preferenceOf(visitor: Visitor): ((row: Row, action: IncrementAction) => boolean) | undefined {
     if (!this.#hasRivals) return undefined;
     return (row, action) =>
-      !action.willWait || !this.#waiters.isPromised(visitor, row, wishOf(action));
+      !action.willWait || !this.#waiters.isPromised(visitor, row, requestOf(action));
   }
 
   /** Why planned changes must fail, or the reservation that they must wait for. Undefined if they can go on. */
@@ -52,18 +56,18 @@ export class Increments {
     for (const [at, { action, target, position }] of changes.entries()) {
       if (action.kind !== 'increment' || target === undefined) continue;
       const row = state.tuples.rowOf(target);
-      const wish = wishOf(action, earlier.get(target));
-      earlier.set(target, [...(wish.earlier ?? []), incrementOf(target, action)]);
+      const request = requestOf(action, earlier.get(target));
+      earlier.set(target, [...(request.earlier ?? []), incrementOf(target, action)]);
       if (action.willWait) {
-        if (!waiters.isPromised(visitor, row, wish)) continue;
-        const before = incrementsBefore(this.#context, action, changes.slice(0, at));
+        if (!waiters.isPromised(visitor, row, request)) continue;
+        const before = incrementsBefore(action, changes.slice(0, at));
         return { ...mustWait(this.#context, space, action, before), position };
       }
       // As with `TryAcquire` of a fair semaphore.
-      const isStrict = wish.demand !== 0n && waitQueue.isStrict(row);
-      if (isStrict && waiters.isKeptFrom(visitor, row, wish.demand, true))
+      const isStrict = request.demand !== 0n && waitQueue.isStrict(row);
+      if (isStrict && waiters.isKeptFrom(visitor, row, request.demand, true))
         return { ...rejected('no-match'), position };
-      if (!waiters.hasRoom(visitor, row, wish))
+      if (!waiters.hasRoom(visitor, row, request))
         return [...reservations.countedOn(target)].find(aheadOf({ ...visitor, isQueued: true }));
     }
     return undefined;
@@ -74,7 +78,7 @@ export class Increments {
   }
 }
 
-function wishOf(action: IncrementAction, earlier?: readonly EarlierIncrement[]): Wish {
+function requestOf(action: IncrementAction, earlier?: readonly EarlierIncrement[]): RecordRequest {
   const { template, field } = action;
   return { template, demand: demandOfIncrement(template, field, deltaOf(action)), earlier };
 }
@@ -101,23 +105,18 @@ interface Planned extends EarlierIncrement {
   readonly position: number;
 }
 
-/** The increments among these changes whose records another increment could use. */
-function incrementsBefore(
-  { state: { tuples } }: LeaderContext,
-  { template, field }: IncrementAction,
-  changes: readonly PartChange[],
-): Planned[] {
-  const all = changes.flatMap(({ action, target, position }) =>
-    action.kind === 'increment' && target ? { ...incrementOf(target, action), position } : [],
+/** The increments among these changes that could choose the same record as another one. */
+function incrementsBefore(later: IncrementAction, changes: readonly PartChange[]): Planned[] {
+  const fields = changes.flatMap(({ action }) => (action.kind === 'increment' ? action.field : []));
+  const changed = [...new Set(fields)];
+  const recordsOf = ({ template, field }: IncrementAction): Template =>
+    withoutAmounts(template, field, changed);
+  const wanted = recordsOf(later);
+  return changes.flatMap(({ action, target, position }) =>
+    action.kind === 'increment' && target && mayOverlap(recordsOf(action), wanted)
+      ? { ...incrementOf(target, action), position }
+      : [],
   );
-  return [...groupBy(all, ({ tuple }) => tuple)].flatMap(([tuple, own]) => {
-    const records = withoutAmounts(
-      template,
-      field,
-      own.map((each) => each.field),
-    );
-    return tuples.matches(tuples.rowOf(tuple), records) ? own : [];
-  });
 }
 
 /** Its values tell the router what the transaction needs. */
@@ -142,7 +141,7 @@ export function rejectionWithoutMatch(
 ): StoredRejection {
   if (!action.willWait) return rejected('no-match');
   const { tuples } = context.state;
-  const earlier = incrementsBefore(context, action, before);
+  const earlier = incrementsBefore(action, before);
   const wouldServe = ({ row }: { readonly row: Row }): boolean =>
     row !== noRow &&
     matches(action.template, afterEarlier(earlier, tuples.idOf(row), tuples.bytesOf(row)));

@@ -48,7 +48,7 @@ export function demandOf({ alternatives }: Template): Demand {
   return demand;
 }
 
-/** An increment uses up its field if it moves that towards a bound. The range of `t.int` only names a kind. */
+/** An increment uses up its field if it moves the field towards a bound. The limits of `t.int` do not count as bounds. */
 export function demandOfIncrement(
   { alternatives }: Template,
   field: number,
@@ -57,9 +57,8 @@ export function demandOfIncrement(
   const side = delta < 0 ? 'lower' : 'upper';
   const isBounded = alternatives.some(({ matchers }) => {
     const matcher = matchers[field];
-    return (
-      matcher?.kind === 'number-range' && Math.abs(Number(matcher[side])) < Number.MAX_SAFE_INTEGER
-    );
+    const bound = matcher?.kind === 'number-range' ? Math.abs(Number(matcher[side])) : Infinity;
+    return bound !== Infinity && bound !== Number.MAX_SAFE_INTEGER;
   });
   return isBounded ? demandAt(field, side) : 0n;
 }

@@ -63,7 +63,7 @@ export class Locks {
     }
   }
 
-  /** Runs a search that can find the tuples of a taker. It wakes no call, or a parked search would keep waking itself. */
+  /** Unlocks a taker's tuples for one search. Wakes no parked call, because that call could be the search itself. */
   without<Result>(taker: object, tuples: readonly TupleId[], search: () => Result): Result {
     const { queues } = this.#observers;
     const own = tuples.filter((tuple) => this.#takers.get(tuple) === taker);

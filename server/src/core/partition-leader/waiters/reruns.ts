@@ -16,7 +16,7 @@ interface Batch {
   readonly cause: Cause;
   /** Those that are still asleep, in the order in which they are woken. */
   readonly waiters: Set<TransactionWaiter>;
-  /** Those that were woken ahead of the others, until they are back or late. */
+  /** The woken ones that have not yet committed or waited again. */
   readonly running: Set<TransactionWaiter>;
   /** Q5: the groups of those that were late. */
   readonly lateGroups: Set<number | undefined>;
@@ -25,8 +25,8 @@ interface Batch {
 }
 
 /**
- * After a change, wakes the first waiter, and the others when it is back. But a waiter with a need mostly still lacks
- * that. So such waiters are woken one per second, and two more for each one that the change alone has let finish.
+ * After a change, wakes the first waiter, and the others when it is back. A change rarely helps a waiter with a need,
+ * so these are woken one per second, plus two for each that commits without a reservation.
  */
 export class Reruns {
   readonly #wake: (waiter: TransactionWaiter) => void;

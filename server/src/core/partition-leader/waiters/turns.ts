@@ -106,9 +106,12 @@ export class Turns implements Service<TransactionWaiter> {
     const { state, locks, reservations, waitQueue } = this.#context;
     const tuple = state.tuples.idOf(row);
     const bytes = state.tuples.bytesOf(row);
-    // This record may have replaced one that the transaction increments before. Only a new run can tell.
+    // The record of an earlier increment is gone, and this one may replace it. Only a rerun can tell.
     const isGone = (each: EarlierIncrement): boolean => state.tuples.rowOf(each.tuple) === noRow;
-    if (waiter.need?.amount?.earlier?.some(isGone)) return 'fits';
+    if (waiter.need?.amount?.earlier?.some(isGone)) {
+      if (waiter.keepsUntilMs === undefined) this.wake(waiter);
+      return 'lacks';
+    }
     if (!waiter.accepts(tuple, bytes)) return 'lacks';
     const later = this.#context.amounts.after(tuple, bytes);
     if (later !== bytes && !waiter.accepts(tuple, later)) return 'lacks';

@@ -19,8 +19,8 @@ import { FairShares } from '../wait-queue/fair-shares.ts';
 import type { Demand, Waiter } from '../wait-queue/lane.ts';
 import { plus } from '../wait-queue/pending-amounts.ts';
 import { aheadOf, type Contender, type Reservation } from '../wait-queue/reservations.ts';
-import { Doubts } from './doubts.ts';
 import { afterEarlier, amountOf, matches } from './needs.ts';
+import { PeriodicReruns } from './periodic-reruns.ts';
 import { Reruns } from './reruns.ts';
 import { ownerOf, TransactionWaiter, type WaiterOptions } from './transaction-waiter.ts';
 import { amountReserved, Turns } from './turns.ts';
@@ -41,7 +41,7 @@ export interface Visitor extends Contender {
 }
 
 /** What a read or an increment wants of a record. */
-export interface Wish {
+export interface RecordRequest {
   readonly template: Template;
   readonly demand: Demand;
   readonly earlier?: readonly EarlierIncrement[] | undefined;
@@ -61,7 +61,7 @@ export class WaitingTransactions {
   readonly #turns: Turns;
   readonly #shares: FairShares;
   readonly #reruns: Reruns;
-  readonly #doubts: Doubts;
+  readonly #periodic: PeriodicReruns;
   /** By space, because a client can make up a place, and then by owner. */
   readonly #bySpace = new Map<SpaceId, Map<number, TransactionWaiter>>();
   readonly #keeping = new Set<TransactionWaiter>();
@@ -72,7 +72,7 @@ export class WaitingTransactions {
     this.#turns = new Turns(context);
     this.#shares = new FairShares((share) => context.waitQueue.reorder(share));
     this.#reruns = new Reruns((waiter) => this.#turns.wake(waiter));
-    this.#doubts = new Doubts(context, (waiter) => this.#turns.wake(waiter));
+    this.#periodic = new PeriodicReruns(context, (waiter) => this.#turns.wake(waiter));
   }
 
   get count(): number {
@@ -81,7 +81,7 @@ export class WaitingTransactions {
 
   get needsTicks(): boolean {
     const hasTimers = this.#reruns.size + this.#keeping.size > 0;
-    return hasTimers || this.#turns.needsTicks || this.#doubts.needsTicks;
+    return hasTimers || this.#turns.needsTicks || this.#periodic.needsTicks;
   }
 
   get(space: SpaceId, owner: number): TransactionWaiter | undefined {
@@ -116,7 +116,7 @@ export class WaitingTransactions {
       else if (last.hasArrived) this.#turns.served(last, () => false);
       if (isInVain) waiter.beganMs = last.beganMs;
       if (isInVain && last.wokenFor !== undefined) last.share?.refund();
-      waiter.kept = this.#keepTurns(last, entering.kept ?? []);
+      waiter.kept = this.#keepTurns(last, entering.kept ?? [], isInVain);
       this.#remove(last, true);
       for (const each of waiter.kept) this.#turns.enqueue(each);
     }
@@ -126,7 +126,7 @@ export class WaitingTransactions {
     this.#turns.enqueue(waiter);
     if (isInVain && blocksSinceMs !== undefined && waiter.lane?.head === waiter)
       this.#context.waitQueue.keepBlocking(waiter.lane, blocksSinceMs);
-    this.#doubts.add(waiter);
+    this.#periodic.add(waiter, entering.reads);
     this.#watch(waiter, entering);
   }
 
@@ -134,14 +134,18 @@ export class WaitingTransactions {
    * Q7: creates placeholders that keep a transaction first in the queues where it was already served. They expire, so
    * that a resource does not stay idle while the transaction waits for another one.
    */
-  #keepTurns(last: TransactionWaiter, needs: readonly Need[]): TransactionWaiter[] {
+  #keepTurns(
+    last: TransactionWaiter,
+    needs: readonly Need[],
+    isInVain: boolean,
+  ): TransactionWaiter[] {
     const { nowMs } = this.#context;
     return [last, ...(last.kept ?? [])].flatMap((had) => {
       const { firstMs = 0, isGone } = had;
       if (firstMs === 0 || isGone || !needs.some((need) => isSameNeed(need, had.need))) return [];
       const keeper = new TransactionWaiter(had, this.#turns, nowMs);
       keeper.firstMs = firstMs;
-      keeper.keepsUntilMs = nowMs + 2 * firstMs * needs.length;
+      keeper.keepsUntilMs = (isInVain && had.keepsUntilMs) || nowMs + 2 * firstMs * needs.length;
       this.#keeping.add(keeper);
       return keeper;
     });
@@ -191,7 +195,7 @@ export class WaitingTransactions {
     }
     if (waiter.share !== undefined) this.#shares.leave(waiter.share);
     waiter.unwatch?.();
-    this.#doubts.delete(waiter);
+    this.#periodic.delete(waiter);
     waiter.waker.stop(waiter);
     this.#reruns.returned(waiter, waitsAgain);
   }
@@ -206,7 +210,7 @@ export class WaitingTransactions {
     const { nowMs } = this.#context;
     this.#turns.tick();
     this.#reruns.tick(nowMs);
-    this.#doubts.tick();
+    this.#periodic.tick();
     for (const keeper of this.#keeping) {
       if ((keeper.keepsUntilMs ?? nowMs) > nowMs) continue;
       keeper.isGone = true;
@@ -270,13 +274,13 @@ export class WaitingTransactions {
   }
 
   /** Q3: whether a read or an increment that would wait must leave a record to the waiters. */
-  isPromised(visitor: Visitor, row: Row, wish: Wish): boolean {
+  isPromised(visitor: Visitor, row: Row, request: RecordRequest): boolean {
     const tuple = this.#context.state.tuples.idOf(row);
     if (this.#hasReserved(visitor, tuple)) return false;
     return (
       this.isOnItsWay(visitor, tuple) ||
-      !this.hasRoom(visitor, row, wish) ||
-      this.isKeptFrom(visitor, row, wish.demand)
+      !this.hasRoom(visitor, row, request) ||
+      this.isKeptFrom(visitor, row, request.demand)
     );
   }
 
@@ -286,7 +290,7 @@ export class WaitingTransactions {
   }
 
   /** Whether a record will still match when the waiters ahead have made their increments. */
-  hasRoom(visitor: Visitor, row: Row, { template, earlier }: Wish): boolean {
+  hasRoom(visitor: Visitor, row: Row, { template, earlier }: RecordRequest): boolean {
     const { state, reservations } = this.#context;
     const tuple = state.tuples.idOf(row);
     const reserved = reservations.countedOn(tuple);

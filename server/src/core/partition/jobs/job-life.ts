@@ -561,11 +561,11 @@ export function waitAgain(state: JobParts, { job, failure }: WaitAgainCommand): 
 export function reconsiderWait(state: JobParts, row: Row): void {
   const { wait } = state.jobs.of(row);
   if (wait === undefined || !isWaiting(state, row) || wait.hasTimedOut || wait.isWoken) return;
+  enterWait(state, row, wait, 0);
   if (wait.name === '') wakeJob(state, row);
-  else enterWait(state, row, wait, 0);
 }
 
-/** Semantics 7.14. A job that a transaction is about to change keeps its place. */
+/** Semantics 7.14. Skips a job that a prepared transaction has locked, so that job keeps its old order. */
 export function reorderWaits(state: JobParts, jobs: readonly TupleId[]): void {
   for (const job of jobs) {
     const row = state.tuples.rowOf(job);

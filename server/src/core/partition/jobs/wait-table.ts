@@ -8,9 +8,9 @@ import type { ClaimKey, Need, WaitRequest } from '../../../schema/gen/log.ts';
 const needBytes = 1_024;
 const readBytes = 96;
 const incrementBytes = 96;
-/** Each alternative of a template has a place in the index of a leader, or one for each value of a short `any_of`. */
-const placeBytes = 256;
-const placesMax = 16;
+/** Each alternative of a template has an entry in the index of a leader, or one for each value of a short `any_of`. */
+const indexEntryBytes = 256;
+const indexEntriesMax = 16;
 
 /** Compiles the template of a need or a step. A million compiled ones would need too much memory. */
 export function templateOf({ template }: Pick<Need, 'template'>): Template {
@@ -37,13 +37,13 @@ export function bytesOfNeeds(wait: Pick<WaitRequest, 'need' | 'kept'>): number {
 
 function memoryOf(need: Need): number {
   const { template, amount } = need;
-  let places = 0;
+  let entries = 0;
   for (const { matchers } of templateOf(need).alternatives) {
     const counts = matchers.map((each) => (each.kind === 'any-of' ? each.keys.length : 1));
-    places += Math.min(Math.max(1, ...counts), placesMax);
+    entries += Math.min(Math.max(1, ...counts), indexEntriesMax);
   }
   const increments = amount?.earlier?.length ?? 0;
-  return needBytes + 2 * template.length + places * placeBytes + increments * incrementBytes;
+  return needBytes + 2 * template.length + entries * indexEntryBytes + increments * incrementBytes;
 }
 
 /** The jobs of all partitions that wait for tuples of this one. Its leader enters them in its wait queue. */

@@ -74,7 +74,7 @@ public final class Transaction extends Reads {
   /**
    * Returns a match without removing it. If there is none, or earlier waiters get it, discards this
    * run and waits in a wait queue. The function runs again when its turn comes, or when something
-   * changes that it has read. In a worker, the job waits without its worker, and
+   * that it has read changes. In a worker, the job waits without its worker, and
    * its handler later runs again from the start.
    */
   public <T extends Record> T read(Template<T> template) {

@@ -1,4 +1,5 @@
 /** Reruns the waiters whose need can be outdated by a change that this leader does not see (protocol Q9). */
+import type { EarlierIncrement, ReadId } from '../../../schema/gen/log.ts';
 import { noRow } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { TransactionWaiter } from './transaction-waiter.ts';
@@ -7,11 +8,11 @@ import { TransactionWaiter } from './transaction-waiter.ts';
 const pauseMsMin = 2_000;
 const pauseMsMax = 60_000;
 
-export class Doubts {
+export class PeriodicReruns {
   readonly #context: LeaderContext;
   readonly #wake: (waiter: TransactionWaiter) => void;
-  /** The waiters whose earlier increments may choose other records next time. Each tick looks at the first one. */
-  readonly #choosing = new Set<TransactionWaiter>();
+  /** The waiters that may find other tuples in their next run. Each tick looks at the first one. */
+  readonly #unwatched = new Set<TransactionWaiter>();
 
   constructor(context: LeaderContext, wake: (waiter: TransactionWaiter) => void) {
     this.#context = context;
@@ -19,28 +20,34 @@ export class Doubts {
   }
 
   get needsTicks(): boolean {
-    return this.#choosing.size > 0 || this.#blockers().length > 0;
+    return this.#unwatched.size > 0 || this.#blockers().length > 0;
   }
 
-  add(waiter: TransactionWaiter): void {
-    const { tuples, definitions } = this.#context.state;
-    const mayChoose = waiter.need?.amount?.earlier?.some(({ tuple }) => {
-      const row = tuples.rowOf(tuple);
-      return row !== noRow && definitions.ofRow(row)?.definition.isUnique !== true;
-    });
-    if (mayChoose) this.#choosing.add(waiter);
+  /** Call it for each new waiter. The leader does not see when an order or a limit lets a take find more. */
+  add(waiter: TransactionWaiter, reads: readonly ReadId[] = []): void {
+    const { state, openReads } = this.#context;
+    const { space, need } = waiter;
+    if (need === undefined) return;
+    const isAmbiguous = ({ tuple }: EarlierIncrement): boolean => {
+      const row = state.tuples.rowOf(tuple);
+      return row !== noRow && state.definitions.ofRow(row)?.definition.isUnique !== true;
+    };
+    const isHeldBack = (read: ReadId): boolean =>
+      openReads.get(space, read)?.set.isHeldBack === true;
+    if (need.amount?.earlier?.some(isAmbiguous) || reads.some(isHeldBack))
+      this.#unwatched.add(waiter);
   }
 
   delete(waiter: TransactionWaiter): void {
-    this.#choosing.delete(waiter);
+    this.#unwatched.delete(waiter);
   }
 
   tick(): void {
     for (const waiter of this.#blockers()) this.#wakeIfDue(waiter);
-    const [first] = this.#choosing;
+    const [first] = this.#unwatched;
     if (first === undefined) return;
-    this.#choosing.delete(first);
-    this.#choosing.add(first);
+    this.#unwatched.delete(first);
+    this.#unwatched.add(first);
     this.#wakeIfDue(first);
   }
 
