@@ -223,11 +223,14 @@ export class WaitQueue {
   keepsFrom(row: Row, asker: Asker): boolean {
     const bytes = this.#bytesOf(row);
     if (bytes === undefined) return false;
-    const strict = this.isStrict(row) ? asker.demand : 0n;
-    const keeps = (each: Lane): boolean =>
-      (each.demand & strict) === 0n
-        ? !asker.wouldFail && canBeServed(each, row)
-        : each.head.service.judge(each.head, row) !== 'none';
+    const isStrict = this.isStrict(row);
+    const strict = isStrict ? asker.demand : 0n;
+    const keeps = (each: Lane): boolean => {
+      if ((each.demand & strict) !== 0n) return each.head.service.judge(each.head, row) !== 'none';
+      // A waiter that uses up something else can be blocked itself, perhaps until this call refills the record.
+      const mayBeBlocked = isStrict && each.demand !== 0n;
+      return !asker.wouldFail && !mayBeBlocked && canBeServed(each, row);
+    };
     const lane = this.#first(row, bytes, keeps, strict);
     const tuple = this.#context.state.tuples.idOf(row);
     if (lane === undefined || !asker.isBehind(lane.head, tuple)) return false;
