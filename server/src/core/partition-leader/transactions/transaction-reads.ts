@@ -625,11 +625,13 @@ export class TransactionReads {
   #awaitTuple(call: PendingRead, tuple: TupleId): void {
     const { locks, reservations, parked } = this.#context;
     const taker = locks.takerOf(tuple);
-    // T10: otherwise two transactions could each have what the other one needs.
+    const isAhead = aheadOf(call.visitor);
+    // T10: otherwise two transactions could each have what the other one needs. A woken waiter keeps its turn while it runs.
     const givesWay =
       reservations.has(taker) &&
       taker.age > 0 &&
-      !aheadOf(call.visitor)(taker) &&
+      !isAhead(taker) &&
+      reservations.ofWaiter(tuple, isAhead) === undefined &&
       reservations.end(taker);
     // At once, or the wait queue would reserve the tuple again.
     if (givesWay) this.#plan(call);

@@ -475,6 +475,23 @@ test('Q6: a waiter that was woken for one thing does not overtake at another [16
   t.deepEqual(counts, [1, 0]);
 });
 
+test('Q3: an older transaction that has not waited leaves a woken waiter the tuple that it has found [16.5]', (t) => {
+  const here = newGroup(1);
+  const place = waitFor(here, 6, needOf(template('seat')));
+  put(here, newTuple('seat'));
+  t.deepEqual(answers(here), ['6 CONFLICT']);
+  const newcomer = { age: 1, conflicts: 0, changes: [], takes: true };
+  const transaction = { ...newcomer, age: 6, willWait: true, place };
+  here.receive(1, read(7, template('seat'), { transaction }));
+  here.receive(1, read(8, template('seat'), { transaction: newcomer }));
+  here.settle();
+  const reads = here.take('found').flatMap((answer) => answer.read ?? []);
+  const keep = { call: 9, space: testSpace, age: 6, reads, waits: false, keepsReservations: true };
+  here.receive(1, { kind: 'validate', ...keep });
+  here.settle();
+  t.deepEqual([reads.length, answers(here)], [1, []]);
+});
+
 test('Q4: the readers of a record that forbids overtaking are woken one at a time [16.4]', (t) => {
   const here = newGroup(1);
   define(here, 'account', { isUnique: true, forbidsOvertaking: true });
