@@ -189,6 +189,7 @@ export const tupleStates: readonly TupleState[] = [
   'claimed',
   'delayed',
   'dead',
+  'waiting',
 ];
 
 export function foundOf(stored: contract.StoredTuple): FoundJson {
