@@ -22,7 +22,7 @@ import type { EngineClock } from './engine/environment.ts';
 import type { Operation } from './engine/operation.ts';
 import { TupletError } from './error.ts';
 import type { NotifyHost } from './events/notify.ts';
-import { defaultUrl, serversOf } from './grpc/address.ts';
+import { defaultUrl, type Location, locationOf, serversOf } from './grpc/address.ts';
 import type { CallEvents } from './grpc/call.ts';
 import { nodeClock, random, unrefClock } from './grpc/clock.ts';
 import type { Connection, WorkChannel } from './grpc/connection.ts';
@@ -173,6 +173,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
   readonly onUnconfirmed: ConnectOptions['onUnconfirmed'];
   readonly onWorker: ConnectOptions['onWorker'];
   readonly exactValues: boolean;
+  readonly location: Location;
   readonly leaseMs: number;
   readonly random = random;
   readonly workers = new Set<StreamWorker>();
@@ -204,6 +205,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
     this.onUnconfirmed = options.onUnconfirmed;
     this.onWorker = options.onWorker;
     this.exactValues = exactValues;
+    this.location = locationOf(connection.addresses);
     this.leaseMs = sessionLeaseMs;
     this.heartbeatThread = new HeartbeatThread({
       leaseMs: sessionLeaseMs,

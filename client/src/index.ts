@@ -23,7 +23,6 @@ export type {
 export type { Copy, CopyOutcome, Original, SpaceCopies } from './calls/copies.ts';
 export type {
   CallOptions,
-  CancelManyOptions,
   CancelOptions,
   ClaimOptions,
   FailOptions,

@@ -1,19 +1,16 @@
 /** The class Space, whose methods check their options and leave the work to other files. */
 
-import { decodeValue, type Float, manyMax } from '@tuplet/proto';
+import { decodeValue, type Float } from '@tuplet/proto';
 import type { CommitResponse } from '@tuplet/proto/contract';
 import { required } from './calls/answer-fields.ts';
 import { callerOf, type Method, rejected, thrown } from './calls/caller.ts';
 import { SpaceCopies } from './calls/copies.ts';
 import {
   type CallOptions,
-  type CancelManyOptions,
   type CancelOptions,
   type ClaimOptions,
   callChecks,
   cancelChecks,
-  cancelManyChecks,
-  checkedCount,
   checkedLease,
   checkOptions,
   claimChecks,
@@ -53,6 +50,7 @@ import {
   tupleBytes,
   valueBytes,
 } from './calls/request-fields.ts';
+import { checkScope } from './calls/scopes.ts';
 import type { SpaceAddress } from './calls/space-address.ts';
 import { SpaceCalls, type SpaceHost } from './calls/space-calls.ts';
 import type { Claim } from './claims/claim.ts';
@@ -73,7 +71,7 @@ import {
   pageChecks,
   readPage,
 } from './grid/queries.ts';
-import { cancel, isTemplate, SpaceJobs } from './jobs/change-jobs.ts';
+import { cancelOrDelete, SpaceJobs } from './jobs/change-jobs.ts';
 import { SpaceSchedules } from './jobs/schedules.ts';
 import {
   type WaitQueueOptions,
@@ -81,7 +79,7 @@ import {
   waitQueueChecks,
   waitQueues,
 } from './jobs/wait-queues.ts';
-import { toDelete, toIncrement, toPut } from './transactions/changes.ts';
+import { toDelete, toIncrement, toPut, toUpdate } from './transactions/changes.ts';
 import { incrementInTurn, transact } from './transactions/transact.ts';
 import type { TransactionFunction, TransactOptions } from './transactions/transaction.ts';
 import {
@@ -96,15 +94,8 @@ import {
 import type { MatchedTuple } from './tuples/matched.ts';
 import { namingOf } from './tuples/naming.ts';
 import type { Template } from './tuples/template.ts';
-import type { FieldTypes, FieldValues, TupleType } from './tuples/tuple-type.ts';
-import type {
-  Cancelled,
-  GivenTuple,
-  Single,
-  Storable,
-  TagOrType,
-  WithTag,
-} from './tuples/typed.ts';
+import type { FieldTypes, FieldValues, NewValues, TupleType } from './tuples/tuple-type.ts';
+import type { GivenTuple, Storable, TagOrType, WithTag } from './tuples/typed.ts';
 import { fromStored, type Value, type Writable } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
 import { type HandlerFor, StreamWorker, type WorkerHost } from './workers/worker.ts';
@@ -113,6 +104,7 @@ import type { BatchOptions, Worker, WorkerOptions } from './workers/worker-optio
 const takeIfExistsChecks = { ...callChecks, ...orderChecks };
 const readManyChecks = { ...readChecks, ...manyChecks };
 const takeManyChecks = { ...takeChecks, ...manyChecks };
+const claimManyChecks = { ...claimChecks, ...manyChecks };
 
 /**
  * A tuple space. All methods reject with TupletError. They copy their arguments before they return, so you
@@ -126,7 +118,7 @@ const takeManyChecks = { ...takeChecks, ...manyChecks };
  */
 export class Space {
   readonly name: string;
-  /** Stops and retries jobs, and searches those that have ended. */
+  /** Retries jobs, and searches those that have ended. */
   readonly jobs: SpaceJobs;
   /** Writes tuples at regular times. */
   readonly schedules: SpaceSchedules;
@@ -374,7 +366,7 @@ export class Space {
     const { readEach } = methods;
     try {
       checkOptions(options, countChecks);
-      this.#calls.checkOutsideTransaction(readEach);
+      checkScope(readEach, this.#calls);
     } catch (error) {
       throw thrown(error, readEach);
     }
@@ -505,16 +497,16 @@ export class Space {
   }
 
   /**
-   * Inserts a tuple, or replaces the one with the same unique key. Without `leaseMs`, the tuple never expires,
-   * even if the old one had a lease.
+   * Inserts a tuple, or replaces the one with the same unique key. The old one's lease, delay,
+   * failures and steps continue. To change only some fields, use `update`.
    *
    * ```ts
    * await space.put(['user', 42, { name: 'Ann' }]);
    * await space.put(['index', page, text], { delayMs: 5_000 }); // debounces a job
    * ```
    *
-   * `put`, `get`, `getMany` and `delete` reject with NO_UNIQUE_KEY unless `define` has given the tag a unique key. If the
-   * tuple is claimed, a put without `delayMs` waits, and rejects with TUPLE_BUSY after 5 s.
+   * Calls with a key reject with NO_UNIQUE_KEY unless `define` has given the tag a unique key. If the
+   * tuple is claimed or its job is ending, a put without `delayMs` waits, and rejects with TUPLE_BUSY after 5 s.
    */
   put<const Fields extends GivenTuple>(
     tuple: Storable<Fields>,
@@ -567,16 +559,61 @@ export class Space {
     });
   }
 
-  /** Removes the tuple with this key. Resolves with false if there was none. Waits like `put`. */
-  delete(tag: TagOrType, key: Writable, options?: CallOptions): Promise<boolean> {
-    return this.#calls.run(methods.delete, options, callChecks, () => {
-      const transaction = { changes: [toDelete(tag, key)] };
-      return this.#calls.send(
-        'commit',
-        { transaction },
-        options,
-        ({ result }) => result?.value === true,
+  /**
+   * Removes tuples for good, and resolves with their number. No code runs for a job, so whatever its steps hold
+   * is not given back: to let a job clean up, use `cancel`.
+   *
+   * ```ts
+   * await space.delete(User, 42); // by its unique key
+   * await space.delete(['resize', t.rest], { states: ['dead'] }); // all matches
+   * ```
+   *
+   * With a key, it waits for a claimed tuple like `put`. With a template, or a tuple that the SDK has returned, it also
+   * ends claims, and otherwise works like `cancel`. For an id, pass `{ id }`.
+   */
+  delete(tag: TagOrType, key: Writable, options?: CallOptions): Promise<number>;
+  delete(
+    target: Template | Exclude<TupleReference, number>,
+    options?: CancelOptions,
+  ): Promise<number>;
+  delete(target: unknown, second?: unknown, third?: CallOptions): Promise<number> {
+    if (typeof target === 'object' && target !== null) {
+      const options = second as CancelOptions | undefined;
+      return this.#calls.run(methods.delete, options, cancelChecks, () =>
+        cancelOrDelete(this.#calls, 'delete', target, options),
       );
+    }
+    return this.#calls.run(methods.delete, third, callChecks, () => {
+      if (second === undefined)
+        rejectOption('key', second, 'given after a tag; to delete by id, pass { id }');
+      const transaction = { changes: [toDelete(target, second)] };
+      return this.#calls.send('commit', { transaction }, third, ({ result }) =>
+        Number(result?.value === true),
+      );
+    });
+  }
+
+  /**
+   * Atomically sets fields of one matching tuple, and resolves with false if nothing matches. All other fields stay, and
+   * so do its lease, and the state, delay, failures and steps of a job. The template is a condition, as for `increment`.
+   *
+   * ```ts
+   * await space.update(Order.where({ id, state: 'open' }), { note: 'confirmed by phone' });
+   * await space.update(['seat', 7, 'free'], { 2: 'sold' }); // by position
+   * ```
+   *
+   * Rejects with ROUTE_CHANGES if the key would change, and with TUPLE_BUSY if all matches stay claimed for 5 s.
+   */
+  update<const From extends Template>(
+    template: From,
+    values: NewValues<From>,
+    options?: CallOptions,
+  ): Promise<boolean> {
+    return this.#calls.run(methods.update, options, callChecks, () => {
+      const transaction = { changes: [toUpdate(template, values)] };
+      return this.#calls
+        .send('commit', { transaction }, options, () => true)
+        .catch((error) => (error.reason === 'CONDITION_FAILED' ? false : Promise.reject(error)));
     });
   }
 
@@ -723,47 +760,36 @@ export class Space {
   }
 
   /**
-   * Like `claim`, but claims up to `limit` tuples. It can get fewer although more match. Each claim
-   * ends separately. Resolves with an empty list if nothing matches within `waitMs`.
+   * Like `claim`, but claims up to `limit` matches, as `takeMany` takes them: it waits only with `min` or `waitMs`. Each
+   * claim ends separately.
    */
   claimMany<const From extends Template>(
     template: From,
-    limit: number,
-    options?: ClaimOptions,
+    options?: ClaimOptions & ManyOptions,
   ): Promise<Claim<MatchedTuple<From>>[]> {
-    return this.#calls.run(methods.claimMany, options, claimChecks, () => {
-      checkedCount('limit', limit ?? 0, [1, manyMax]);
-      return this.#claims.claimMany(template, limit, options) as Promise<never>;
-    });
+    return this.#calls.run(methods.claimMany, options, claimManyChecks, () =>
+      this.#claims.claimMany(template, options),
+    ) as Promise<never>;
   }
 
   /**
-   * Removes all matching tuples, whatever their state, and resolves with their number. If a worker
-   * has claimed one, `claim.signal` aborts there, and the worker can write no results. The call also removes
-   * the matches that running jobs write meanwhile. To remove only dead letters, pass `{ states: ['dead'] }`.
-   *
-   * Instead of a template, you can pass a tuple that the SDK has returned, or its id. The call then
-   * resolves with true if it removed the tuple, and with false if the tuple no longer exists.
+   * Cancels all matching jobs that have not finished, and resolves with their number. A job that was already cancelled
+   * does not count. Instead of a template, you can pass a tuple that the SDK has returned, or its id.
    *
    * ```ts
-   * await space.cancel(['resize', 'cat.png', t.rest], { reason: 'the file was deleted' });
+   * await space.cancel(Order.where({ id }), { reason: 'the customer has left' });
    * ```
    *
-   * With a template, the default of `timeoutMs` is 5 minutes. The call is not atomic: if it fails, it may have
-   * removed some tuples, so repeat it.
+   * These jobs can write no more results, and `claim.signal` aborts in a running handler. Each job stays in the space
+   * until a worker has run `onDead` for it. If the worker has no `onDead`, a job with steps is dead, and any other one
+   * is removed. To remove tuples at once, use `delete`.
+   *
+   * With a template, the call also reaches the matches that running jobs write meanwhile, and the default of `timeoutMs`
+   * is 5 minutes. It is not atomic: if it fails, repeat it. To cancel atomically, use `Transaction.cancel`.
    */
-  cancel<const From extends Template>(
-    template: From,
-    options?: CancelManyOptions,
-  ): Promise<Cancelled<From>>;
-  cancel<Reference extends TupleReference>(
-    tuple: Reference & Single<Reference>,
-    options?: CancelOptions,
-  ): Promise<boolean>;
-  cancel(target: unknown, options?: CancelManyOptions): Promise<unknown> {
-    const checks = isTemplate(target) ? cancelManyChecks : cancelChecks;
-    return this.#calls.run<unknown, CancelOptions>(methods.cancel, options, checks, () =>
-      cancel(this.#calls, target, options),
+  cancel(target: Template | TupleReference, options?: CancelOptions): Promise<number> {
+    return this.#calls.run(methods.cancel, options, cancelChecks, () =>
+      cancelOrDelete(this.#calls, 'cancel', target, options),
     );
   }
 

@@ -80,7 +80,13 @@ const standbyMs = 1_000;
 /** The same while `close` waits for that process, in ms. */
 const flushPollMs = 50;
 /** After these events, the tuple is not in the space. */
-const removals: ReadonlySet<string> = new Set(['taken', 'expired', 'cancelled', 'completed']);
+const removals: ReadonlySet<string> = new Set([
+  'taken',
+  'expired',
+  'cancelled',
+  'deleted',
+  'completed',
+]);
 
 /**
  * Keeps a row for each tuple of a tag with named fields. Each field has the column of its name. With a unique key, rows

@@ -153,7 +153,7 @@ async def test_a_cancelled_tuple_cancels_its_handler(space):
     async with space.worker(("obsolete",), wait):
         await space.write(("obsolete",))
         error = await lost
-    assert (error.reason, error.message) == ("TUPLE_CANCELLED", "obsolete"), error
+    assert (error.reason, error.message) == ("TUPLE_DELETED", "obsolete"), error
 
 
 async def test_a_step_that_succeeds_after_a_stop_is_stored(space):

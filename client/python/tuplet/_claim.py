@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_LOST = {"CLAIM_LOST", "TUPLE_CANCELLED", "TUPLE_STOPPED"}
+_LOST = {"CLAIM_LOST", "TUPLE_DELETED", "JOB_CANCELLED"}
 _FULL_PAUSE_SECONDS = 1
 _RESULTS_MAX = 10_000
 # The servers remember a request id for 5 minutes. A later retry could repeat a change.
@@ -64,8 +64,8 @@ class Claim:
         reasons: the last 5 failure reasons, oldest first.
         ending: in `on_dead`, why the job ends early.
         lost: set if the claim was lost, so its results will be rejected. If its tuple was
-            cancelled, `lost.reason` is TUPLE_CANCELLED, and `lost.message` says why.
-            If its job was stopped, the reason is TUPLE_STOPPED. Without a worker, only a step or
+            cancelled, `lost.reason` is TUPLE_DELETED, and `lost.message` says why.
+            If its job was stopped, the reason is JOB_CANCELLED. Without a worker, only a step or
             another call of the claim notices the loss.
     """
 
@@ -367,7 +367,7 @@ class Claim:
     async def _end_in_session(self, commit: Any, action: dict[str, Any]) -> Any:
         if commit:
             failure = await error_in(self._space._commit(commit, timeout=_SETTLE_SECONDS))
-            if failure and failure.reason == "TUPLE_STOPPED" and _is_loss(failure):
+            if failure and failure.reason == "JOB_CANCELLED" and _is_loss(failure):
                 await self._space._settle(self._stored, release={})
         else:
             failure = await self._space._settle(self._stored, timeout=_SETTLE_SECONDS, **action)
@@ -398,7 +398,7 @@ class Claim:
     @property
     def _can_store(self) -> bool:
         """Steps can store their results also after a stop, so that `on_dead` can undo them."""
-        return not self._has_ended and (self.lost is None or self.lost.reason == "TUPLE_STOPPED")
+        return not self._has_ended and (self.lost is None or self.lost.reason == "JOB_CANCELLED")
 
     def _span(self, step: str | None = None) -> AbstractContextManager[None]:
         """The span of a step, or of the handler."""

@@ -174,7 +174,7 @@ class Worker:
             claim._end(is_shared and not is_pause, fail=failure._fields())
 
     def _completed(self, claim: Claim, error: TupletError | None) -> None:
-        if error is None or error.reason in ("TUPLE_STOPPED", "TUPLE_CANCELLED", *CONTINUING):
+        if error is None or error.reason in ("JOB_CANCELLED", "TUPLE_DELETED", *CONTINUING):
             return
         # If the end was repeated, its first sending has probably completed the job.
         if error.definite or error.reason != "CLAIM_LOST":

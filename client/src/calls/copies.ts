@@ -37,7 +37,7 @@ export class SpaceCopies {
   }
 
   /**
-   * Writes tuples with the age, lease, delay, failures, steps, stop and trace
+   * Writes tuples with the age, lease, delay, failures, steps, ending and trace
    * of their originals, in this order. Only administrators can do this, and quotas do not apply.
    * Resolves with an outcome for each copy. If one has failed, so have all later ones.
    * `timeoutMs` applies to each batch of up to 1,000 copies.

@@ -137,11 +137,11 @@ export const writeChecks: Checks<WriteOptions> = { ...callChecks, ...timeChecks 
 
 /** Options of `put`. */
 export interface PutOptions extends CallOptions {
-  /** The tuple expires after this many ms. Default: never, whatever lease the old tuple had. */
+  /** The tuple expires after this many ms. Default: the old tuple's lease continues, unless `delayMs` is set. */
   readonly leaseMs?: number;
   /**
-   * Debounces the job: it restarts after this many ms, which can be 0. If it is running, it can finish first, but is
-   * not retried. Default: the job continues with the new tuple.
+   * Debounces the job: it starts over after this many ms, which can be 0. A run that has begun finishes first,
+   * with the old tuple. Default: only the fields change, and the job keeps its state, delay, failures and steps.
    */
   readonly delayMs?: number;
   /**
@@ -214,21 +214,14 @@ export interface SelectOptions extends CallOptions {
   readonly states?: readonly TupleState[];
 }
 
-/** Options of `cancel` for a single tuple. */
-export interface CancelOptions extends CallOptions {
-  /**
-   * Why the job is cancelled, up to 500 characters. Its worker gets this as the message of
-   * `claim.signal.reason`.
-   */
+/** Options of `cancel` and `delete`. `states` needs a template. */
+export interface CancelOptions extends SelectOptions {
+  /** Why, in up to 500 characters. `onDead` gets it, and it is the message of `claim.signal.reason`. */
   readonly reason?: string;
 }
-export const cancelChecks: Checks<CancelOptions> = { ...callChecks, reason: checkText };
-
-/** Options of `cancel` for a template. */
-export interface CancelManyOptions extends CancelOptions, SelectOptions {}
-
-export const cancelManyChecks: Checks<CancelManyOptions> = {
-  ...cancelChecks,
+export const cancelChecks: Checks<CancelOptions> = {
+  ...callChecks,
+  reason: checkText,
   states: countChecks.states,
 };
 
@@ -308,8 +301,15 @@ export function listOf<Item extends object>(what: string, checks: Checks<Item>) 
   };
 }
 
+/** What other libraries call our options. */
+const usualNames = new Map([
+  ['max', 'limit'],
+  ['timeoutMs', 'waitMs'],
+]);
+
 function rejectName(name: string, known: readonly string[]): never {
-  const similar = name === 'max' && known.includes('limit') ? 'limit' : mostSimilar(name, known);
+  const meant = usualNames.get(name);
+  const similar = meant !== undefined && known.includes(meant) ? meant : mostSimilar(name, known);
   const advice = similar === undefined ? `use ${known.join(', ')}` : `did you mean ${similar}?`;
   throw errorFor('REQUEST_INVALID', `unknown option ${name}: ${advice}`, { field: name });
 }

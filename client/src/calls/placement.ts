@@ -56,7 +56,10 @@ export class Placement {
       case 'delete':
         return this.#ofKey(change.value.tag, change.value.key);
       case 'increment':
+      case 'update':
         return change.value.template ? this.#ofTemplate(change.value.template) : 0;
+      case 'cancel':
+        return partitionOfId(change.value.tupleId ?? 0);
       case 'complete':
         return ofClaim(change.value);
       default:

@@ -1,12 +1,12 @@
 /** Runs the public methods of a space, and sends their calls. */
 
-import { AsyncLocalStorage } from 'node:async_hooks';
 import { manyMax } from '@tuplet/proto';
 import type { CommitResponse, TransactionInit } from '@tuplet/proto/contract';
 import type { Engine } from '../engine/engine.ts';
 import type { CallName, Operation, Requests } from '../engine/operation.ts';
-import { errorFor, TupletError } from '../error.ts';
+import { TupletError } from '../error.ts';
 import type { NotifyHost } from '../events/notify.ts';
+import type { Location } from '../grpc/address.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { Traces } from '../tracing/traces.ts';
 import { converterOf, tupleOf } from '../tuples/answers.ts';
@@ -15,6 +15,7 @@ import { Call, type ReadResponse, type UnconfirmedListener } from './call.ts';
 import { callerOf, failed, type Method, rejected } from './caller.ts';
 import { type CallOptions, type Checks, checkedCount, checkOptions, timeoutOf } from './options.ts';
 import { allMatches, type FindOptions, prepare, toSearch } from './request-fields.ts';
+import { checkScope } from './scopes.ts';
 import type { SpaceAddress } from './space-address.ts';
 
 /**
@@ -22,12 +23,6 @@ import type { SpaceAddress } from './space-address.ts';
  * calls of a program fail most often, and their promises may not be awaited.
  */
 let rememberedCallers = 100;
-
-/** The run of a transaction whose function has made the current call. */
-export const openTransaction: AsyncLocalStorage<{
-  readonly calls: SpaceCalls;
-  readonly run: { readonly isOpen: boolean };
-}> = new AsyncLocalStorage();
 
 /** Functions of the client that a space uses. */
 export interface SpaceHost {
@@ -39,6 +34,7 @@ export interface SpaceHost {
   readonly onUnconfirmed: UnconfirmedListener | undefined;
   /** See ConnectOptions. */
   readonly exactValues: boolean;
+  readonly location: Location;
 }
 
 export class SpaceCalls {
@@ -65,7 +61,7 @@ export class SpaceCalls {
   ): Promise<Result> {
     try {
       checkOptions(options, checks);
-      this.checkOutsideTransaction(method);
+      checkScope(method, this);
       const from = !this.#address.isKnown && rememberedCallers-- > 0 ? callerOf(method) : method;
       // Other errors come from a function of the program.
       return body().catch((error) =>
@@ -74,14 +70,6 @@ export class SpaceCalls {
     } catch (error) {
       return rejected(error, method);
     }
-  }
-
-  /** Such a call would be repeated with each run, and would not be protected. */
-  checkOutsideTransaction({ name }: Method): void {
-    const { calls, run } = openTransaction.getStore() ?? {};
-    if (!run?.isOpen || calls?.host !== this.host || calls.spaceName !== this.spaceName) return;
-    const message = `space.${name} was called inside a transaction, but would not be a part of it; use \`tx\`, or move the call out of the function`;
-    throw errorFor('REQUEST_INVALID', message);
   }
 
   /** Commits a transaction. One without changes only confirms its reads. */

@@ -1,6 +1,6 @@
 /** Keeps the state of a claim, and sends its calls. Programs see only the members of `Claim`. */
 import { isDate } from 'node:util/types';
-import { decodeValue, durationOfMs, Timestamp, timestampOfMs } from '@tuplet/proto';
+import { durationOfMs, Timestamp, timestampOfMs } from '@tuplet/proto';
 import type {
   ClaimReleaseInit,
   SettlementInit,
@@ -23,23 +23,17 @@ import {
   type WriteManyOptions,
   writeManyChecks,
 } from '../calls/options.ts';
-import {
-  checked,
-  checkTuples,
-  prepare,
-  toDuration,
-  tupleBytes,
-  valueBytes,
-} from '../calls/request-fields.ts';
+import { checkTuples, prepare, toDuration, tupleBytes } from '../calls/request-fields.ts';
+import { checkOutsideTransaction, unwinding } from '../calls/scopes.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { cannotWait, claimLost, tooLarge } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { toComplete, toWrites } from '../transactions/changes.ts';
+import type { TransactionRun } from '../transactions/run.ts';
 import { type Committer, transact } from '../transactions/transact.ts';
 import { type Ending, metaOf, placeOf, type Step, valuesOf } from '../tuples/answers.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
-import { fromStored, type Value } from '../tuples/value.ts';
 import type { Claim, SleepOptions, WaitForOptions } from './claim.ts';
 import {
   type ClaimLink,
@@ -50,7 +44,10 @@ import {
   toVersion,
 } from './claim-link.ts';
 import { Failure, Postponement } from './failure.ts';
-import { type BegunStep, begunStepsOf, Steps, stepKeyOf } from './steps.ts';
+import { resultsIn } from './results.ts';
+import { decodeResult, encodeResult, restored } from './step-results.ts';
+import { type BegunStep, begunStepsOf, idempotencyKeyOf, Steps, stepKeyOf } from './steps.ts';
+import { Suspension, suspended } from './suspension.ts';
 
 /** Pause before the result of a step is sent again, in ms. */
 const retryMs = 1_000;
@@ -60,13 +57,14 @@ const noReasons: readonly string[] = [];
 
 const waitForChecks: Checks<WaitForOptions> = {
   count: (name, count) => checkedCount(name, count, [0, tuplesMax]),
-  timeoutMs: toTimeout,
+  waitMs: toTimeout,
   until: toUntil,
 };
 const sleepChecks: Checks<SleepOptions> = { until: toUntil };
 
 const unawaitedMessage = 'the claim has ended before its step: await each step in the handler';
 
+type TransactionBody = (tx: TransactionRun) => unknown;
 type SettleAction = NonNullable<SettlementInit['action']>;
 
 export class ActiveClaim implements Record<keyof Claim, unknown> {
@@ -91,6 +89,8 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   // Most claims need none of these, so they are created when they are first used.
   #controller: AbortController | undefined;
   #steps: Steps | undefined;
+  /** Set once the job waits without its worker. */
+  #suspension: Suspension | undefined;
 
   constructor(tuple: unknown[], calls: SpaceCalls, link: ClaimLink) {
     const { id = 0, revision = 0, failures = 0, job } = metaOf(tuple) ?? {};
@@ -109,11 +109,15 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
 
   // State
 
+  get idempotencyKey(): string {
+    return idempotencyKeyOf(metaOf(this.tuple));
+  }
+
   get isSettled(): boolean {
     return this.#isSettled;
   }
 
-  /** Why the work should end: a Failure if the job is stopped, and a TupletError if the claim is lost. */
+  /** Why the work should end: a Failure if the job is ending, and a TupletError if the claim is lost. */
   get interruption(): Failure | TupletError | undefined {
     return this.#interruption;
   }
@@ -129,10 +133,10 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     return this.#controller.signal;
   }
 
-  /** The job is stopped (TUPLE_STOPPED), or the claim has ended for this reason. */
+  /** The job is ending (JOB_CANCELLED), or the claim has ended for this reason. */
   interrupt(why: TupletError): void {
     if (this.isLost) return;
-    if (why.reason === 'TUPLE_STOPPED')
+    if (why.reason === 'JOB_CANCELLED')
       this.#interruption ??= new Failure(why.message, { retry: false });
     else {
       this.#interruption = why.reason === 'SPACE_NOT_FOUND' ? claimLost(why.message) : why;
@@ -147,15 +151,31 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     if (this.#isSettled || this.isLost) throw claimLost();
   }
 
+  /** Throws if the calling code must not use the claim. */
+  #checkCaller(method: Method): void {
+    checkOutsideTransaction(method);
+    if (this.#suspension !== undefined) throw this.#suspension.refusal();
+  }
+
+  /** Runs a public method that can make the job wait. */
+  #mayWait<Result>(method: Method, body: () => Promise<Result>): Promise<Result> {
+    try {
+      this.#checkCaller(method);
+    } catch (error) {
+      return rejected(error, method);
+    }
+    return unwinding(body(), () => this.#suspension?.error);
+  }
+
   /** Notes what the error of a call says about the claim, and returns the error for the program. */
   #learn(error: unknown): TupletError {
     const failure = TupletError.from(error);
     if (isAboutLaterChange(failure)) return failure;
-    if (hasEnded(failure) || failure.reason === 'TUPLE_STOPPED') this.interrupt(failure);
+    if (hasEnded(failure) || failure.reason === 'JOB_CANCELLED') this.interrupt(failure);
     const cause = this.#interruption;
-    const isCancelled = cause instanceof TupletError && cause.reason === 'TUPLE_CANCELLED';
-    return isCancelled && hasEnded(failure)
-      ? claimLost(`the tuple was cancelled: ${cause.message}`, cause)
+    const isDeleted = cause instanceof TupletError && cause.reason === 'TUPLE_DELETED';
+    return isDeleted && hasEnded(failure)
+      ? claimLost(`the tuple was deleted: ${cause.message}`, cause)
       : failure;
   }
 
@@ -167,6 +187,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
 
   async step(name: string, run: (key: string) => unknown, ...others: never[]): Promise<unknown> {
     try {
+      this.#checkCaller(methods.step);
       checkStep(run, others);
     } catch (error) {
       return rejected(error, methods.step);
@@ -183,16 +204,16 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       this.#checkOpen();
       const stored = steps.begin(name);
       if (stored?.wait !== undefined) await steps.check(stored);
-      if (stored !== undefined) return stored.result;
+      if (stored !== undefined) return restored(stored.result);
     } catch (error) {
       return rejected(error, methods.step);
     }
     this.#link.watch?.();
-    const { worker } = this.#link;
     const { traces } = this.#calls;
     const call = (): unknown => run(stepKeyOf(metaOf(this.tuple), name));
     const body = async (): Promise<unknown> => {
-      if (worker?.recordsSteps && this.#interruption === undefined)
+      // A step in doubt may have had its effect, so the job must not be dropped from now on.
+      if (this.ending === undefined && this.#interruption === undefined)
         await this.#store({ kind: 'begin', value: name });
       if (this.#interruption instanceof Failure) throw this.#interruption;
       // A parallel step may have ended the claim meanwhile.
@@ -202,7 +223,11 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     return await steps.run(methods.step, name, body);
   }
 
-  async transact(name: string, run: unknown, ...others: never[]): Promise<unknown> {
+  transact(name: string, run: unknown, ...others: never[]): Promise<unknown> {
+    return this.#mayWait(methods.transact, () => this.#transact(name, run, others));
+  }
+
+  async #transact(name: string, run: unknown, others: readonly unknown[]): Promise<unknown> {
     const steps = this.#ownSteps;
     this.#checkAlone();
     try {
@@ -210,22 +235,22 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       this.#checkOpen();
       const stored = steps.begin(name);
       if (stored?.wait !== undefined) await steps.check(stored);
-      if (stored !== undefined) return stored.result;
+      if (stored !== undefined) return restored(stored.result);
     } catch (error) {
       return rejected(error, methods.transact);
     }
     const step = steps
-      .runTransaction(name, () => this.#transactStep(name, run))
+      .runTransaction(name, () => this.#transactStep(name, run as TransactionBody))
       .catch((error) => failedIn(methods.transact, error));
     return await (this.#link.worker?.track(step) ?? step);
   }
 
-  /** Resolves with the decoded result, so that the first attempt sees the same one as a retry. */
-  async #transactStep(name: string, run: unknown): Promise<Value | undefined> {
-    let result: Uint8Array | undefined;
-    const commit: Committer['commit'] = async (transaction, returned, options) => {
-      result = returned === undefined ? undefined : checked(() => valueBytes(returned));
-      const value = { claim: toVersion(this), step: { name, result } };
+  async #transactStep(name: string, run: TransactionBody): Promise<unknown> {
+    const commit: Committer['commit'] = async (transaction, result, options) => {
+      const value = {
+        claim: toVersion(this),
+        step: { name, result: result as Uint8Array | undefined },
+      };
       const changes = [
         { kind: { kind: 'saveStep', value } } as const,
         ...(transaction.changes ?? []),
@@ -235,14 +260,16 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
         await (this.#link.worker?.whenRoom(send) ?? send());
       } catch (error) {
         const failure = this.#isSettled ? TupletError.from(error) : this.#learn(error);
-        const isStopped = failure.reason === 'TUPLE_STOPPED' && !isAboutLaterChange(failure);
-        throw isStopped ? this.#interruption : failure;
+        const isEnding = failure.reason === 'JOB_CANCELLED' && !isAboutLaterChange(failure);
+        throw isEnding ? this.#interruption : failure;
       }
     };
     const wait = this.#waitWithoutWorker(methods.transact, 1);
-    await transact(this.#calls, run, {}, { commit, wait, firstChange: 1, place: this.#place });
+    const committer = { commit, wait, firstChange: 1, place: this.#place };
+    const body: TransactionBody = async (tx) => encodeResult(await run(tx));
+    const result = await transact(this.#calls, body, {}, committer);
     this.#place = undefined;
-    return result && fromStored(decodeValue(result));
+    return decodeResult(result as Uint8Array | undefined);
   }
 
   /** How a transaction of this claim waits. `ownSteps` is 1 if the transaction is a step. */
@@ -280,24 +307,24 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
         return await this.#link.settle({ claim: toVersion(this), action });
       } catch (error) {
         const failure = this.#isSettled ? claimLost(unawaitedMessage) : this.#learn(error);
-        if (failure.reason === 'TUPLE_STOPPED') throw this.#interruption;
+        if (failure.reason === 'JOB_CANCELLED') throw this.#interruption;
         if (!failure.retryable) return failed(failure, methods.step);
       }
       await pause(retryMs);
     }
   }
 
-  async sleep(name: string, time: number | SleepOptions): Promise<void> {
-    await this.#wait(methods.sleep, name, () => {
-      if (typeof time === 'number') return { timeout: toTimeout('ms', time) };
-      if (time?.until === undefined)
-        rejectOption('ms', time, 'a number of milliseconds, or { until: date }');
-      checkOptions(time, sleepChecks);
-      return { until: toUntil('until', time.until) };
+  sleep(name: string, time: number | SleepOptions): Promise<void> {
+    return this.#mayWait(methods.sleep, async () => {
+      await this.#wait(methods.sleep, name, () => toSleep(time));
     });
   }
 
-  async waitFor(name: string, template: unknown, options?: WaitForOptions): Promise<unknown> {
+  waitFor(name: string, template: unknown, options?: WaitForOptions): Promise<unknown> {
+    return this.#mayWait(methods.waitFor, () => this.#waitFor(name, template, options));
+  }
+
+  async #waitFor(name: string, template: unknown, options?: WaitForOptions): Promise<unknown> {
     let prepared: PreparedTemplate;
     try {
       checkOptions(options, waitForChecks);
@@ -305,12 +332,12 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     } catch (error) {
       return rejected(error, methods.waitFor);
     }
-    const { count, timeoutMs, until } = options ?? {};
+    const { count, waitMs, until } = options ?? {};
     if (count === 0) return [];
     const { tuples } = await this.#wait(methods.waitFor, name, () => ({
       template: prepared.encode(),
       count: count ?? 1,
-      timeout: toTimeout('timeoutMs', timeoutMs),
+      timeout: toTimeout('waitMs', waitMs),
       until: toUntil('until', until),
     }));
     const found = tuples?.map((tuple) => valuesOf(tupleBytes(tuple), prepared));
@@ -328,7 +355,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     const { worker } = this.#link;
     try {
       this.#checkOpen();
-      const stored = await this.#ownSteps.beginWait(name);
+      const stored = await this.#ownSteps.beginWait(name, encode());
       if (stored !== undefined) {
         await this.#ownSteps.check(stored, encode());
         return stored;
@@ -344,17 +371,18 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   async #leave(worker: ClaimWorker, method: Method, encode: () => WaitInit): Promise<never> {
     await this.#endWith(method, () => ({ kind: 'waitFor', value: encode() })).catch(
       (error: TupletError) => {
-        if (error.reason !== 'TUPLE_STOPPED' && error.reason !== 'OUTCOME_UNKNOWN') throw error;
+        if (error.reason !== 'JOB_CANCELLED' && error.reason !== 'OUTCOME_UNKNOWN') throw error;
       },
     );
     this.completion = undefined;
-    worker.leave();
-    // An error could be caught, and the handler would continue as if the wait had failed.
-    return new Promise(() => {});
+    this.#suspension = new Suspension(method.name);
+    worker.leave(this.#suspension);
+    throw suspended();
   }
 
   async extend(ms: number, options?: CallOptions): Promise<void> {
     try {
+      if (this.#suspension !== undefined) throw this.#suspension.refusal();
       checkOptions(options, callChecks);
       const action: SettleAction = { kind: 'extend', value: durationOfMs(requiredMs(ms, 1)) };
       if (!this.#link.hasTimeout) this.#checkOpen();
@@ -367,8 +395,12 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   // The end
 
   complete(results: unknown = [], options?: WriteManyOptions): Promise<unknown> {
-    if (typeof results === 'function') return this.#completeIn(results, options);
+    if (typeof results === 'function')
+      return this.#mayWait(methods.complete, () =>
+        this.#completeIn(results as TransactionBody, options),
+      );
     return this.#end(methods.complete, () => {
+      this.#checkCaller(methods.complete);
       const tuples = results as readonly unknown[];
       checkOptions(options, writeManyChecks);
       checkTuples('results', tuples);
@@ -377,7 +409,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     });
   }
 
-  async #completeIn(run: unknown, options: CallOptions | undefined): Promise<unknown> {
+  async #completeIn(run: TransactionBody, options: CallOptions | undefined): Promise<unknown> {
     const commit: Committer['commit'] = (transaction, _, left) =>
       // Without a timeout of the program, a worker resends its report for as long as it takes.
       this.#end(methods.complete, () => this.#complete(transaction, options && left));
@@ -386,7 +418,12 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       checkOptions(options, callChecks);
       this.#checkOpen();
       const committer = { commit, wait, firstChange: 1, place: this.#place };
-      this.completion = transact(this.#calls, run, options, committer);
+      const body: TransactionBody = async (tx) => {
+        const returned = await run(tx);
+        const results = resultsIn(returned);
+        return results === undefined ? returned : tx.writeMany(results);
+      };
+      this.completion = transact(this.#calls, body, options, committer);
       return await this.completion;
     } catch (error) {
       return await failedIn(methods.complete, error);
@@ -416,6 +453,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   fail(reason: string, options?: FailOptions): Promise<void> {
     if (this.postponement !== undefined) return this.release();
     const action = (): SettleAction => {
+      this.#checkCaller(methods.fail);
       checkOptions(options, failChecks);
       if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
       const retryIn = toDuration(options?.retryInMs);
@@ -428,9 +466,10 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   /** Only workers pass `details`. */
   release(options?: RetryOptions, details?: ClaimReleaseInit): Promise<void> {
     const action = (): SettleAction => {
+      if (details === undefined) this.#checkCaller(methods.release);
       checkOptions(options, retryChecks);
       const retryIn = toDuration(options?.retryInMs);
-      // A stopped job will not run its step, so it need not run alone.
+      // A cancelled job will not run its step, so it need not run alone.
       const batchMax = this.#interruption ? undefined : this.postponement?.batchMax;
       return { kind: 'release', value: { batchMax, ...details, retryIn } };
     };
@@ -457,7 +496,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       (error) => {
         const failure = this.#learn(error);
         const isOver =
-          (hasEnded(failure) || failure.reason === 'TUPLE_STOPPED') && !isAboutLaterChange(failure);
+          (hasEnded(failure) || failure.reason === 'JOB_CANCELLED') && !isAboutLaterChange(failure);
         // If the end of a worker's job is rejected, its node fails the job.
         if (isOver || (this.#link.worker !== undefined && !leavesClaim(failure)))
           this.#link.ended?.(false);
@@ -480,7 +519,15 @@ function failedIn(method: Method, error: unknown): Promise<never> {
 
 /** Whether a call failed because the claim has ended. Dropping a space ends all its claims. */
 export function hasEnded({ reason }: TupletError): boolean {
-  return reason === 'CLAIM_LOST' || reason === 'TUPLE_CANCELLED' || reason === 'SPACE_NOT_FOUND';
+  return reason === 'CLAIM_LOST' || reason === 'TUPLE_DELETED' || reason === 'SPACE_NOT_FOUND';
+}
+
+function toSleep(time: number | SleepOptions): WaitInit {
+  if (typeof time === 'number') return { timeout: toTimeout('ms', time) };
+  if (time?.until === undefined)
+    rejectOption('ms', time, 'a number of milliseconds, or { until: date }');
+  checkOptions(time, sleepChecks);
+  return { until: toUntil('until', time.until) };
 }
 
 /** A negative time counts as 0, because a handler can compute it from a past date. */

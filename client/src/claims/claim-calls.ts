@@ -1,8 +1,15 @@
 /** Sends the calls that claim tuples, and those of claims without a worker. */
 
+import { manyMax } from '@tuplet/proto';
 import type { ClaimOptionsInit, SettlementInit, SettleResponse } from '@tuplet/proto/contract';
 import type { ReadResponse } from '../calls/call.ts';
-import { type CallOptions, type ClaimOptions, failureLimit } from '../calls/options.ts';
+import {
+  type CallOptions,
+  type ClaimOptions,
+  checkedCount,
+  failureLimit,
+  type ManyOptions,
+} from '../calls/options.ts';
 import { prepare, toDuration, toOrder } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import type { Session } from '../engine/session.ts';
@@ -21,17 +28,20 @@ export class ClaimCalls {
 
   /** Resolves with undefined if nothing matches in time. */
   claim(template: unknown, options?: ClaimOptions): Promise<ActiveClaim | undefined> {
-    return this.claimMany(template, 1, options).then(([claim]) => claim);
+    return this.claimMany(template, { ...options, limit: 1, min: 1 }).then(([claim]) => claim);
   }
 
-  claimMany(template: unknown, limit: number, options?: ClaimOptions): Promise<ActiveClaim[]> {
-    const { waitMs = Number.POSITIVE_INFINITY, claimTimeoutMs, stallTimeoutMs } = options ?? {};
+  claimMany(template: unknown, options?: ClaimOptions & ManyOptions): Promise<ActiveClaim[]> {
+    const { min, limit = manyMax, claimTimeoutMs, stallTimeoutMs } = options ?? {};
+    const waitMs = options?.waitMs ?? (min === undefined ? 0 : Number.POSITIVE_INFINITY);
+    checkedCount('min', min, [1, limit]);
     const prepared = prepare(template);
     const converter = this.calls.converter(prepared);
     const claimOptions = toClaimOptions(options);
     const request = {
       template: prepared.encode(),
       limit,
+      min,
       claimOptions,
       order: toOrder(prepared, options),
     };

@@ -2,6 +2,7 @@
 import type { ClaimTokenInit, SettlementInit, TransactionInit } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
 import type { TupletError } from '../error.ts';
+import type { Suspension } from './suspension.ts';
 
 /** The server stores only this many characters of a reason. */
 const reasonCharactersMax = 500;
@@ -19,12 +20,12 @@ export interface ClaimLink {
   readonly worker: ClaimWorker | undefined;
   /**
    * Ends or continues the claim. Throws if the item cannot be sent. Rejects with CLAIM_LOST or
-   * TUPLE_CANCELLED if the claim has ended, and with TUPLE_STOPPED if the work must not go on.
+   * TUPLE_DELETED if the claim has ended, and with JOB_CANCELLED if the work must not go on.
    */
   settle(item: SettlementInit, options?: CallOptions): Promise<void>;
   /** Like `settle`, for a transaction whose first change completes the claim. */
   complete(transaction: TransactionInit, options?: CallOptions): Promise<void>;
-  /** The program must learn soon if the job is stopped or cancelled. */
+  /** The program must learn soon if the job is cancelled or deleted. */
   watch?(): void;
   /** The claim has ended. `isSettled`: by a call of this client. */
   ended?(isSettled: boolean): void;
@@ -41,19 +42,17 @@ export function leavesClaim({ reason }: TupletError): boolean {
   );
 }
 
-/** Whether a later change of a commit has failed. Its CLAIM_LOST or TUPLE_STOPPED is then about another claim. */
+/** Whether a later change of a commit has failed. Its CLAIM_LOST or JOB_CANCELLED is then about another claim. */
 export function isAboutLaterChange({ field = '' }: TupletError): boolean {
   return /changes\[[1-9]/.test(field);
 }
 
 /** What only the claim of a worker can do. */
 export interface ClaimWorker {
-  /** Whether the servers must know of a step before it begins. */
-  readonly recordsSteps: boolean;
   /** Whether the handler has other jobs, too. */
   readonly isInBatch: boolean;
-  /** The job now waits without its worker, so its handler never continues. */
-  leave(): void;
+  /** The job now waits without its worker, so its handler must end. */
+  leave(suspension: Suspension): void;
   /** Notes a running step, which the handler must await. Returns the promise for the handler. */
   track<Result>(step: Promise<Result>): Promise<Result>;
   /** Repeats a call until there is room for its data (semantics 10.4). */

@@ -21,8 +21,8 @@ export interface WaitForOptions {
    * Resolves with undefined if there is no match after this many ms. A match that was written in time always
    * wins, so 0 or less checks once without waiting. Default: no limit.
    */
-  readonly timeoutMs?: number;
-  /** Like `timeoutMs`, but a date, which can be in the past. If you set both, the earlier one applies. */
+  readonly waitMs?: number;
+  /** Like `waitMs`, but a date, which can be in the past. If you set both, the earlier one applies. */
   readonly until?: Date | Timestamp;
 }
 
@@ -35,7 +35,7 @@ export interface SleepOptions {
 /** What `Claim.waitFor` resolves with: a list with `count`, and possibly undefined with a time limit. */
 export type Waited<Tuple, Options> =
   | ('count' extends keyof Options ? Tuple[] : Tuple)
-  | (keyof Options & ('timeoutMs' | 'until') extends never ? never : undefined);
+  | (keyof Options & ('waitMs' | 'until') extends never ? never : undefined);
 
 /**
  * A claimed tuple. It stays in the space, but no other call gets it. End the claim with `complete`,
@@ -43,16 +43,21 @@ export type Waited<Tuple, Options> =
  *
  * A claim also ends when it times out, or when the session of its client or worker ends, for example
  * because the process dies. The tuple then returns to the space, and this counts as a crash. If the tuple is
- * cancelled (`Space.cancel`), it is gone.
+ * deleted (`Space.delete`), it is gone.
  *
  * If the claim has ended, all methods reject with CLAIM_LOST and change nothing. In a worker, an end
  * whose answer was lost can reject with OUTCOME_UNKNOWN.
  */
-export interface Claim<Tuple = unknown[]> {
+export interface Claim<Tuple = unknown> {
   /** The claimed tuple. */
   readonly tuple: Tuple;
   /** Id of the tuple. */
   readonly id: number;
+  /**
+   * Lets other systems ignore a repeated request. It is the same in each attempt of this job, and new when the job starts
+   * over, such as after a debounced put. Each step gets a key of its own.
+   */
+  readonly idempotencyKey: string;
   /**
    * A fencing token: each claim of the tuple has a higher token than the one before. Pass it to
    * other systems, so that they can reject requests from a worker that has lost its claim.
@@ -70,19 +75,18 @@ export interface Claim<Tuple = unknown[]> {
   readonly ending: Ending | undefined;
 
   /**
-   * Aborts when the claim is lost. Another worker can then get the tuple. If the tuple was cancelled,
-   * `signal.reason` is a TupletError with the reason TUPLE_CANCELLED, and its message is the `reason`
-   * that was passed to `Space.cancel`.
+   * Aborts when the job is cancelled, or misses the `deadlineMs` of its worker. `signal.reason` is then a Failure, and
+   * running steps can still store their results.
    *
-   * Also aborts when the job is stopped (`Space.jobs.stop`), or misses the `deadlineMs` of its worker.
-   * `signal.reason` is then a Failure. Running steps can still store their results.
+   * Also aborts when the claim is lost, with a TupletError. Its reason is TUPLE_DELETED if the tuple was deleted.
+   * Otherwise another worker can get the tuple.
    */
   readonly signal: AbortSignal;
 
   /**
    * The steps of earlier attempts, by name. In `onDead`, these are the steps to undo.
    *
-   * For a worker with `onDead` or `deadlineMs`, it also contains the steps that started but never
+   * It also contains the steps that started but never
    * returned, because they threw or their process died. They may have taken effect. To find out,
    * run such a step again with `step`: it gets the same key. The result of a `waitFor` is always a list of tuples.
    */
@@ -141,9 +145,8 @@ export interface Claim<Tuple = unknown[]> {
   ): Promise<StepResult<StepReturn>>;
 
   /**
-   * Suspends the job for some milliseconds or until a date, and frees the worker. The handler does not continue in
-   * this process, not even in a `finally` block. Later, any worker replays it from the start, and skips the
-   * finished steps and this one. So wrap every earlier side effect in a step.
+   * Suspends the job for some milliseconds or until a date, and frees the worker. Later, any worker replays the
+   * handler from the start, and skips the finished steps and this one. So wrap every earlier side effect in a step.
    *
    * ```ts
    * await claim.step('welcome', () => send(user, 'welcome'));
@@ -151,7 +154,10 @@ export interface Claim<Tuple = unknown[]> {
    * await claim.step('remind', () => send(user, 'reminder'));
    * ```
    *
-   * A stop or the deadline ends the pause. Only the handler of a worker can call this, and not while a step
+   * The call rejects with JOB_SUSPENDED to end this run of the handler, so `finally` blocks run. A `catch` block must
+   * rethrow that error. Until the handler ends, all its calls of the claim and the space reject in the same way.
+   *
+   * A cancel or the deadline ends the pause. Only the handler of a worker can call this, and not while a step
    * or another wait runs.
    */
   sleep(name: string, time: number | SleepOptions): Promise<void>;
@@ -162,7 +168,7 @@ export interface Claim<Tuple = unknown[]> {
    * STEP_CHANGED if that does not fit its template and count.
    *
    * ```ts
-   * const answer = await claim.waitFor('approval', ['approval', order, t.bool], { timeoutMs: 86_400_000 });
+   * const answer = await claim.waitFor('approval', ['approval', order, t.bool], { waitMs: 86_400_000 });
    * const parts = await claim.waitFor('parts', ['part', order, t.int], { count: 3 });
    * ```
    *
@@ -177,13 +183,14 @@ export interface Claim<Tuple = unknown[]> {
 
   /**
    * Call it when the work is done. Atomically removes the tuple and writes up to 10,000 results. Rejects with
-   * KEY_EXISTS if the unique key of a result is already in use. If the job was stopped, it releases the claim instead, and
-   * rejects with TUPLE_STOPPED.
+   * KEY_EXISTS if the unique key of a result is already in use. If the job was cancelled, it releases the claim instead, and
+   * rejects with JOB_CANCELLED.
    */
   complete(results?: readonly WritableTuple[], options?: WriteManyOptions): Promise<void>;
   /**
-   * Completes the job in the commit of a transaction, and resolves with what the function returns. A conflict repeats
-   * only the function. If it throws, or a change is not possible, the claim continues:
+   * Completes the job in the commit of a transaction. If the function returns a list of new tuples, they are written, as
+   * for a handler. The call resolves with any other value. A conflict repeats only the function.
+   * If it throws, or a change is not possible, the claim continues:
    *
    * ```ts
    * await claim.complete((tx) => {
@@ -194,7 +201,10 @@ export interface Claim<Tuple = unknown[]> {
    *
    * The commit removes the claimed tuple, unless the function changes it. See `Space.transact`.
    */
-  complete<Return>(run: TransactionFunction<Return>, options?: CallOptions): Promise<Return>;
+  complete<Return>(
+    run: TransactionFunction<Return>,
+    options?: CallOptions,
+  ): Promise<Return extends readonly WritableTuple[] ? undefined : Return>;
 
   /**
    * Call it when the work has failed. Returns the tuple to the space and counts a failure.

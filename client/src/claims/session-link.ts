@@ -4,7 +4,7 @@ import { msOfDuration, type SecondsAndNanos, timerMsMax } from '@tuplet/proto';
 import type { SettlementInit, SettleResponse, TransactionInit } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import { claimLost, jobStopped } from '../engine/reasons.ts';
+import { claimLost, jobCancelled } from '../engine/reasons.ts';
 import type { Session } from '../engine/session.ts';
 import type { TupletError } from '../error.ts';
 import { ActiveClaim, hasEnded } from './active-claim.ts';
@@ -12,8 +12,8 @@ import { type ClaimKey, type ClaimLink, isAboutLaterChange, toVersion } from './
 
 /** Only a claim that lasts longer than this many ms is watched, because that needs a call. */
 const watchAfterMs = 100;
-/** The server answers a watch of a stopped job at once. It is repeated after this many ms. */
-const stoppedWatchMs = 1_000;
+/** The server answers a watch of an ending job at once. It is repeated after this many ms. */
+const endingWatchMs = 1_000;
 
 /** The take that has claimed a tuple. */
 interface Take {
@@ -54,7 +54,7 @@ export class SessionLink implements ClaimLink {
   settle(item: SettlementInit, options?: CallOptions): Promise<void> {
     const { action } = item;
     const answer = this.#explained(this.#space.settle(item, options)).then((response) =>
-      this.#noticeStop(response, item),
+      this.#noticeEnding(response, item),
     );
     if (action?.kind !== 'extend') return answer;
     return this.#extended(answer, msOfDuration(action.value as SecondsAndNanos));
@@ -64,7 +64,7 @@ export class SessionLink implements ClaimLink {
     return this.#explained(this.#space.calls.commit(transaction, options)).then(
       () => undefined,
       async (error: TupletError) => {
-        if (error.reason === 'TUPLE_STOPPED' && !isAboutLaterChange(error)) await this.#release();
+        if (error.reason === 'JOB_CANCELLED' && !isAboutLaterChange(error)) await this.#release();
         throw error;
       },
     );
@@ -83,11 +83,11 @@ export class SessionLink implements ClaimLink {
       const why = await this.#space.watch(this.claim, Infinity, { signal: watching.signal });
       // The claim may have ended because the program has settled it.
       if (why !== undefined && hasEnded(why) && !this.claim.isSettled) this.claim.interrupt(why);
-      if (why?.reason !== 'TUPLE_STOPPED') return;
+      if (why?.reason !== 'JOB_CANCELLED') return;
       this.claim.interrupt(why);
-      // If the stop does not help, a client can still cancel the tuple.
+      // If the cancel does not help, a client can still delete the tuple.
       this.#unwatch = undefined;
-      this.watch(stoppedWatchMs);
+      this.watch(endingWatchMs);
     }, afterMs).unref();
     this.#unwatch = () => {
       clearTimeout(timer);
@@ -112,15 +112,15 @@ export class SessionLink implements ClaimLink {
     return answer.catch(async (error: TupletError) => {
       const isNews = error.reason === 'CLAIM_LOST' && !this.claim.isLost;
       const why = isNews ? await this.#space.watch(this.claim, 0) : undefined;
-      throw why?.reason === 'TUPLE_CANCELLED' ? why : error;
+      throw why?.reason === 'TUPLE_DELETED' ? why : error;
     });
   }
 
-  async #noticeStop({ stopped }: SettleResponse, item: SettlementInit): Promise<void> {
+  async #noticeEnding({ ending }: SettleResponse, item: SettlementInit): Promise<void> {
     const { claim } = this;
-    if (!stopped || item.action?.kind !== 'step' || claim.interruption) return;
+    if (!ending || item.action?.kind !== 'step' || claim.interruption) return;
     const why = await this.#space.watch(claim, 0);
-    claim.interrupt(why?.reason === 'TUPLE_STOPPED' ? why : jobStopped());
+    claim.interrupt(why?.reason === 'JOB_CANCELLED' ? why : jobCancelled());
   }
 
   async #extended(answer: Promise<void>, ms: number): Promise<void> {

@@ -2,21 +2,15 @@
  * Runs the steps of long work, and skips those that an earlier attempt has finished (semantics
  * 5.20 and 5.21).
  */
-import { decodeValue, encodeValue } from '@tuplet/proto';
+import type { Float } from '@tuplet/proto';
 import type { StepInit, WaitInit } from '@tuplet/proto/contract';
-import { failed, type Method } from '../calls/caller.ts';
+import { type Method, rejected } from '../calls/caller.ts';
 import { rejectOption } from '../calls/options.ts';
 import { cannotWait } from '../engine/reasons.ts';
 import { errorFor, messageOf, TupletError } from '../error.ts';
 import type { Step, TupleMeta } from '../tuples/answers.ts';
-import type { ReadBack } from '../tuples/matched.ts';
-import {
-  fromStored,
-  invalidArgument,
-  toStored,
-  type Value,
-  type Writable,
-} from '../tuples/value.ts';
+import type { Writable } from '../tuples/value.ts';
+import { decodeResult, encodeResult, restored } from './step-results.ts';
 
 /** The server accepts names of steps with up to so many characters. */
 const stepNameMax = 200;
@@ -24,31 +18,42 @@ const stepNameMax = 200;
 // biome-ignore lint/suspicious/noConfusingVoidType: `() => {}` returns void.
 export type Returned = Writable | undefined | void;
 
-/** What `Claim.step` resolves with: the stored result. */
-export type StepResult<Result> = Result extends void ? undefined : ReadBack<Result>;
+/** What `Claim.step` resolves with: a copy of what its function has returned. */
+export type StepResult<Result> = Result extends void
+  ? undefined
+  : Result extends Float
+    ? number
+    : Result;
 
 /** A step of an earlier attempt: see `Claim.steps`. */
 export interface BegunStep {
   /** False if the step has begun, but its result was never stored. It may have had its effect. */
   readonly isDone: boolean;
   /** What it returned, or the list of tuples that a wait has taken. Undefined if there is nothing. */
-  readonly result: Value | undefined;
+  readonly result: unknown;
   /** The key that its function got. */
   readonly key: string;
 }
 
-/** The key of a step is the same in each attempt, also in a copy of the job. */
+/** See `Claim.idempotencyKey`. It is the same in a copy of the job. */
+export function idempotencyKeyOf(job: TupleMeta | undefined): string {
+  // The time changes when a job starts over, and ids are unique only within a cluster.
+  return `${job?.originalId ?? job?.id}-${job?.writtenAt?.toMilliseconds()}`;
+}
+
 export function stepKeyOf(job: TupleMeta | undefined, name: string): string {
-  // The key includes the write time, because ids are unique only within a cluster.
-  const id = job?.originalId ?? job?.id;
-  return `${id}-${job?.writtenAt?.toMilliseconds()}-${encodeURIComponent(name)}`;
+  return `${idempotencyKeyOf(job)}-${encodeURIComponent(name)}`;
 }
 
 /** See `Claim.steps`. */
 export function begunStepsOf(job: TupleMeta | undefined): ReadonlyMap<string, BegunStep> {
   const steps = new Map<string, BegunStep>();
   for (const { name, result, tuples } of job?.job?.steps ?? [])
-    steps.set(name, { isDone: true, result: tuples ?? result, key: stepKeyOf(job, name) });
+    steps.set(name, {
+      isDone: true,
+      result: tuples ?? restored(result),
+      key: stepKeyOf(job, name),
+    });
   for (const name of job?.job?.begunSteps ?? [])
     steps.set(name, { isDone: false, result: undefined, key: stepKeyOf(job, name) });
   return steps;
@@ -97,9 +102,10 @@ export class Steps {
   }
 
   /** Like `begin`, for a step that ends the claim. Rejects if anything else runs. */
-  async beginWait(name: string): Promise<Step | undefined> {
+  async beginWait(name: string, wait: WaitInit): Promise<Step | undefined> {
     const stored = this.begin(name);
     if (stored !== undefined) return stored;
+    this.#checkNotRenamed(name, wait);
     this.#waits += 1;
     // In a `Promise.race` of two waits, the job would wait only for the first.
     await Promise.resolve();
@@ -108,8 +114,19 @@ export class Steps {
     });
     if (this.#waits === 1 && this.#open === 0) return undefined;
     throw cannotWait(
-      'a step or another wait runs; await one after the other, or use `timeoutMs`, `count` or `t.oneOf`',
+      'a step or another wait runs; await one after the other, or use `waitMs`, `count` or `t.oneOf`',
     );
+  }
+
+  /** A renamed wait would wait again for the tuples that the job already has. */
+  #checkNotRenamed(name: string, wait: WaitInit): void {
+    for (const step of wait.template ? this.#stored.values() : []) {
+      if (!step.tuples || this.#begun.has(step.name) || !isSameWait(step.wait, wait)) continue;
+      const message = `the job has already taken the tuples of wait ${JSON.stringify(name)}, under the name ${JSON.stringify(step.name)}; keep the old name`;
+      const error = errorFor('STEP_CHANGED', message);
+      this.#failed.set(name, error);
+      throw error;
+    }
   }
 
   /**
@@ -127,15 +144,12 @@ export class Steps {
   }
 
   /** Runs a step that has begun, and stores its result. `method`: for errors. */
-  run(method: Method, name: string, body: () => unknown): Promise<Value | undefined> {
+  run(method: Method, name: string, body: () => unknown): Promise<unknown> {
     return this.#track(name, async () => this.#finish(method, name, await body()));
   }
 
   /** Runs a step that stores its result itself. If it certainly had no effect, other steps can follow. */
-  async runTransaction(
-    name: string,
-    body: () => Promise<Value | undefined>,
-  ): Promise<Value | undefined> {
+  async runTransaction(name: string, body: () => Promise<unknown>): Promise<unknown> {
     try {
       return await this.#track(name, body);
     } catch (error) {
@@ -149,7 +163,7 @@ export class Steps {
     return this.#open === ownSteps && this.#waits === 0;
   }
 
-  async #track(name: string, body: () => Promise<Value | undefined>): Promise<Value | undefined> {
+  async #track(name: string, body: () => Promise<unknown>): Promise<unknown> {
     this.#open += 1;
     try {
       const result = await body();
@@ -164,15 +178,15 @@ export class Steps {
     }
   }
 
-  async #finish(method: Method, name: string, returned: unknown): Promise<Value | undefined> {
-    if (returned === undefined) {
-      await this.#store({ name });
-      return undefined;
+  async #finish(method: Method, name: string, returned: unknown): Promise<unknown> {
+    let result: Uint8Array | undefined;
+    try {
+      result = encodeResult(returned);
+    } catch (error) {
+      return rejected(error, method);
     }
-    const result = await encoded(method, returned as Writable);
     await this.#store({ name, result });
-    // Return the decoded value, so that the first attempt sees the same result as a retry.
-    return fromStored(decodeValue(result));
+    return decodeResult(result);
   }
 }
 
@@ -180,12 +194,4 @@ function isSameWait(stored: Step['wait'], asked: WaitInit | undefined): boolean 
   if (stored === undefined || asked === undefined) return stored === asked;
   if (!stored.template || !asked.template) return !stored.template && !asked.template;
   return stored.count === asked.count && Buffer.compare(stored.template, asked.template) === 0;
-}
-
-async function encoded(method: Method, value: Writable): Promise<Uint8Array> {
-  try {
-    return encodeValue(toStored(value));
-  } catch (error) {
-    return failed(invalidArgument(error), method);
-  }
 }

@@ -24,9 +24,9 @@ export function sessionExpired(definite: boolean, cause?: unknown): TupletError 
   return errorFor('SESSION_EXPIRED', message, { definite, retryable: true, cause });
 }
 
-/** `cause`: the error TUPLE_CANCELLED if the tuple was cancelled. */
+/** `cause`: the error TUPLE_DELETED if the tuple was deleted. */
 export function claimLost(
-  message = 'the claim has ended: it was already settled, its tuple was cancelled, it timed out, or its session ended',
+  message = 'the claim has ended: it was already settled, its tuple was deleted, it timed out, or its session ended',
   cause?: TupletError,
 ): TupletError {
   return errorFor('CLAIM_LOST', message, { cause });
@@ -55,9 +55,9 @@ export function answerUnreadable(cause: unknown): TupletError {
 }
 
 /** The server has not accepted the results or the wait of a job that is ending. */
-export function jobStopped(): TupletError {
-  const message = 'the job was stopped or has missed its deadline, so its work must not go on';
-  return errorFor('TUPLE_STOPPED', message);
+export function jobCancelled(): TupletError {
+  const message = 'the job was cancelled or has missed its deadline, so its work must not go on';
+  return errorFor('JOB_CANCELLED', message);
 }
 
 /** A program has called `sleep` or `waitFor` where its job cannot leave the worker. */

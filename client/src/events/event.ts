@@ -42,8 +42,8 @@ interface Happened<Kind extends EventKind | SyncKind> {
   readonly at: Timestamp | undefined;
   /** Why a claim has failed. Set for `failed` and `dead`. */
   readonly reason: string | undefined;
-  /** Set for `cancelled`, if `onDead` has ended the job: whether it was stopped, or has failed or was late. */
-  readonly outcome?: 'stopped' | 'failed';
+  /** Set for `cancelled`: whether a client has cancelled the job, or it has failed or was late. */
+  readonly outcome?: 'cancelled' | 'failed';
 }
 
 /** An event of a matching tuple. */
@@ -106,7 +106,7 @@ export class EventDecoder {
     const { partition, revision, position } = required(message.place, 'place');
     const stored = required(message.stored, 'tuple');
     const matches = kind !== 'replaced' || this.#matches(required(stored.tuple, 'tuple'));
-    const isStopped = outcome === contract.JobOutcome.STOPPED;
+    const isCancelled = outcome === contract.JobOutcome.CANCELLED;
     return {
       kind,
       place: { partition, revision, position },
@@ -114,7 +114,7 @@ export class EventDecoder {
       old: old === null ? undefined : valuesOf(old, this.#types(this.#matches(old))),
       at: timestampOf(at),
       reason: reason || undefined,
-      ...(outcome > 0 && { outcome: isStopped ? 'stopped' : 'failed' }),
+      ...(outcome > 0 && { outcome: isCancelled ? 'cancelled' : 'failed' }),
       ...(kind === 'replaced' && { matches }),
     } as TupleEvent<unknown>;
   }

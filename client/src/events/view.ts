@@ -53,7 +53,13 @@ export interface View<Tuple, Key = number> extends Iterable<Tuple>, AsyncDisposa
 }
 
 /** After these events, the tuple is not in the space. */
-const removals: ReadonlySet<string> = new Set(['taken', 'expired', 'cancelled', 'completed']);
+const removals: ReadonlySet<string> = new Set([
+  'taken',
+  'expired',
+  'cancelled',
+  'deleted',
+  'completed',
+]);
 
 /** Resolves with a view of these events when it is complete. */
 export function followedView<Tuple, Key>(

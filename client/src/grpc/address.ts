@@ -1,4 +1,5 @@
 /** Parses the URL of a cluster, such as `tuplet://host:port`, and sets the default port. */
+import { existsSync, realpathSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { isFolder, socketIn, socketProblem } from '@tuplet/proto';
 import { errorFor } from '../error.ts';
@@ -43,6 +44,19 @@ function serverOfFolder(folder: string): Servers {
   const problem = socketProblem(folder);
   if (problem !== undefined) throw errorFor('REQUEST_INVALID', problem, { field: 'url' });
   return { addresses: [socketIn(folder)], isEncrypted: false };
+}
+
+/** Where the spaces of a client are. Clients of the same folder, or with the same servers, have equal names. */
+export interface Location {
+  readonly name: string;
+  readonly isFolder: boolean;
+}
+
+/** Call it once connected, so that the socket of a folder exists. */
+export function locationOf(addresses: readonly string[]): Location {
+  const [first = ''] = addresses;
+  if (!isSocket(first)) return { name: addresses.toSorted().join(), isFolder: false };
+  return { name: existsSync(first) ? realpathSync(first) : first, isFolder: true };
 }
 
 /** Whether an address is the path of a Unix socket. */

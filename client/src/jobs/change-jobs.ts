@@ -1,30 +1,21 @@
-/** Cancels, stops and redrives jobs of other clients, one by one or all that match a template. */
-import type {
-  CancellationInit,
-  CancelRequestInit,
-  ChangeJobsRequestInit,
-} from '@tuplet/proto/contract';
+/** Cancels, deletes and redrives jobs of other clients, one by one or all that match a template. */
+import type { ChangeJobsRequestInit } from '@tuplet/proto/contract';
 import { callerOf, thrown } from '../calls/caller.ts';
 import {
-  type CallOptions,
-  type CancelManyOptions,
-  callChecks,
-  checkText,
+  type CancelOptions,
   type RedriveOptions,
-  type RetryOptions,
   redriveChecks,
+  rejectOption,
   type SelectOptions,
   toStates,
 } from '../calls/options.ts';
 import { prepare, toDuration } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import { timeLeft } from '../calls/time-left.ts';
 import { shortReason } from '../claims/claim-link.ts';
 import { TupletError } from '../error.ts';
 import { idOf, isVersion, metaOf, type TupleMeta, type TupleReference } from '../tuples/answers.ts';
 import { type MatchedTuple, Union } from '../tuples/matched.ts';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';
-import type { Cancelled, Single } from '../tuples/typed.ts';
 import { type HistoryOptions, HistorySearch } from './history.ts';
 
 /** Default timeout of a call with a template, in ms. It can change millions of jobs. */
@@ -37,47 +28,13 @@ const rejectedCodes: ReadonlySet<string> = new Set([
   'UNAUTHENTICATED',
 ]);
 
-/** Stops and retries the jobs of a space, and searches those that have ended. */
+/** Retries the jobs of a space, and searches those that have ended. */
 export class SpaceJobs {
   readonly #calls: SpaceCalls;
 
   /** Use `Space.jobs`. */
   constructor(calls: SpaceCalls) {
     this.#calls = calls;
-  }
-
-  /**
-   * Stops all matching jobs, and resolves with the number of newly stopped ones. Unlike `Space.cancel`, it lets
-   * workers undo their steps in `onDead`. A stop is final: even after `redrive`, the handler never gets the job.
-   *
-   * ```ts
-   * await space.jobs.stop(['order', 4711, t.rest], 'the customer has left');
-   * ```
-   *
-   * When the promise resolves, these jobs can write no results, so their pipelines stop too. In a running
-   * handler, `claim.signal` aborts. Each job then goes to `onDead` with this reason, or is dead if its worker
-   * has no `onDead`.
-   *
-   * Instead of a template, you can pass a tuple that the SDK has returned, or its id. The call then
-   * resolves with a boolean. For timeouts, see `Space.cancel`.
-   */
-  stop<const From extends Template>(
-    template: From,
-    reason: string,
-    options?: CallOptions,
-  ): Promise<Cancelled<From>>;
-  stop<Reference extends TupleReference>(
-    tuple: Reference & Single<Reference>,
-    reason: string,
-    options?: CallOptions,
-  ): Promise<boolean>;
-  stop(target: unknown, reason: string, options?: CallOptions): Promise<unknown> {
-    return this.#calls.run(methods.stop, options, callChecks, (): Promise<unknown> => {
-      const stop = toCancellation(reason);
-      return isTemplate(target)
-        ? changeAll(this.#calls, target, { kind: 'stop', value: stop }, options)
-        : changeOne(this.#calls, target, { stop }, options);
-    });
   }
 
   /**
@@ -92,26 +49,23 @@ export class SpaceJobs {
    * call. For timeouts, see `Space.cancel`.
    *
    * Instead of a template, you can pass `metaOf(tuple)` of a tuple that you have read. The call then
-   * resolves with whether this tuple is retried. It is false if the tuple has changed since, or if it
-   * is not dead, delayed or waiting.
+   * resolves with 0 if the tuple has changed since, or if it is not dead, delayed or waiting.
    */
-  redrive(template: Template, options?: RedriveOptions): Promise<number>;
   redrive(
-    tuple: Pick<TupleMeta, 'id' | 'revision' | 'state'>,
-    options?: RetryOptions,
-  ): Promise<boolean>;
-  redrive(target: unknown, options?: RedriveOptions): Promise<unknown> {
-    return this.#calls.run(methods.redrive, options, redriveChecks, (): Promise<unknown> => {
+    target: Template | Pick<TupleMeta, 'id' | 'revision' | 'state'>,
+    options?: RedriveOptions,
+  ): Promise<number> {
+    return this.#calls.run(methods.redrive, options, redriveChecks, () => {
       const value = { retryIn: toDuration(options?.retryInMs) };
       if (!isVersion<TupleMeta>(target))
         return changeAll(this.#calls, target, { kind: 'retry', value }, options);
       // A redrive is sent as a release, which would end a worker's claim of the tuple.
-      if (!['dead', 'delayed', 'waiting'].includes(target.state)) return Promise.resolve(false);
+      if (!['dead', 'delayed', 'waiting'].includes(target.state)) return Promise.resolve(0);
       const claim = { tupleId: target.id, revision: target.revision };
       const request = { settlement: { claim, action: { kind: 'release', value } } } as const;
       return this.#calls
-        .send('settle', request, options, () => true)
-        .catch((error) => (error.reason === 'CLAIM_LOST' ? false : Promise.reject(error)));
+        .send('settle', request, options, () => 1)
+        .catch((error) => (error.reason === 'CLAIM_LOST' ? 0 : Promise.reject(error)));
     });
   }
 
@@ -151,39 +105,23 @@ export class SpaceJobs {
 /** The public methods. Errors contain their names. */
 const methods: SpaceJobs = SpaceJobs.prototype;
 
-/** See `Space.cancel`. Resolves with a number for a template, and with a boolean for one tuple. */
-export function cancel(
+/** See `Space.cancel` and `Space.delete`. */
+export function cancelOrDelete(
   calls: SpaceCalls,
+  kind: 'cancel' | 'delete',
   target: unknown,
-  options?: CancelManyOptions,
-): Promise<unknown> {
-  const force = toCancellation(options?.reason ?? '');
-  if (isTemplate(target))
-    return changeAll(calls, target, { kind: 'cancel', value: force }, options);
-  const left = timeLeft(options);
-  const evenIfClaimed = (): Promise<boolean> => changeOne(calls, target, { force }, left());
-  if (options?.reason) return evenIfClaimed();
-  // A request that can remove a claimed tuple always records a reason in the history.
-  return changeOne(calls, target, {}, options).then((isDone) => isDone || evenIfClaimed());
+  options: CancelOptions | undefined,
+): Promise<number> {
+  const reason = shortReason(options?.reason ?? '');
+  if (isTemplate(target)) return changeAll(calls, target, { kind, value: { reason } }, options);
+  if (options?.states !== undefined)
+    rejectOption('states', options.states, 'omitted for a single tuple');
+  const request = { tupleId: idOf(target as TupleReference), reason, delete: kind === 'delete' };
+  return calls.send('cancel', request, options, ({ cancelled }) => Number(cancelled));
 }
 
-export function isTemplate(target: unknown): target is Template {
+function isTemplate(target: unknown): target is Template {
   return target instanceof Union || (Array.isArray(target) && !metaOf(target));
-}
-
-function toCancellation(reason: string): CancellationInit {
-  checkText('reason', reason);
-  return { reason: shortReason(reason) };
-}
-
-function changeOne(
-  calls: SpaceCalls,
-  tuple: unknown,
-  change: CancelRequestInit,
-  options: CallOptions | undefined,
-): Promise<boolean> {
-  const request = { tupleId: idOf(tuple as TupleReference), ...change };
-  return calls.send('cancel', request, options, ({ cancelled }) => cancelled);
 }
 
 function changeAll(

@@ -36,8 +36,8 @@ const { searchHistory, removeHistory } = contract.JobService.methods;
 const outcomeNumbers = numbersByName(contract.JobOutcome);
 
 /**
- * How a job has ended: `completed`, `cancelled`, `expired`, or `taken` without a claim. `failed` and
- * `stopped`: a worker has ended it with `onDead`. A `dead` job stays in the space, so it can end again.
+ * How a job has ended: `completed`, `cancelled`, `deleted`, `expired`, or `taken` without a claim. `failed`:
+ * `onDead` has ended it after errors or its deadline. A `dead` job stays in the space, so it can end again.
  * @useDeclaredType
  */
 export type JobOutcome = keyof Numbers<typeof contract.JobOutcome>;

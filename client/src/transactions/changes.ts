@@ -15,8 +15,10 @@ import {
   toDuration,
   toNewTuples,
   tupleBytes,
+  valueBytes,
 } from '../calls/request-fields.ts';
-import { type ClaimKey, toVersion } from '../claims/claim-link.ts';
+import { type ClaimKey, shortReason, toVersion } from '../claims/claim-link.ts';
+import type { PreparedTemplate } from '../tuples/template.ts';
 
 export function toWrites(tuples: readonly unknown[], options?: WriteManyOptions): ChangeInit[] {
   return toNewTuples(tuples, options).map((value) => ({ kind: { kind: 'write', value } }));
@@ -42,15 +44,38 @@ export function toIncrement(
   delta: number | bigint | Float,
   willWait = false,
 ): ChangeInit {
-  checkField('field', field);
   const prepared = prepare(template);
-  const fieldIndex = Number(prepared.pathOf(field));
-  if (String(field).includes('.'))
-    rejectOption('field', field, 'a whole field, not a path into a record');
+  const fieldIndex = positionOf(prepared, field);
   const value = { template: prepared.encode(), fieldIndex, delta: encodeValue(delta), willWait };
   return { kind: { kind: 'increment', value } };
 }
 
 export function toComplete(claim: ClaimKey): ChangeInit {
   return { kind: { kind: 'complete', value: toVersion(claim) } };
+}
+
+export function toUpdate(template: unknown, values: unknown): ChangeInit {
+  const prepared = prepare(template);
+  const entries =
+    typeof values === 'object' && !Array.isArray(values) ? Object.entries(values ?? {}) : [];
+  if (entries.length === 0) rejectOption('values', values, 'an object with at least one field');
+  const fields = entries.map(([field, value]) => {
+    // Otherwise a misspelt variable would leave the field as it is.
+    if (value === undefined) rejectOption(field, value, 'a value, or null to clear the field');
+    const fieldIndex = positionOf(prepared, field);
+    for (const names of prepared.names) names.checkContents(fieldIndex, value as never);
+    return { fieldIndex, value: valueBytes(value) };
+  });
+  return { kind: { kind: 'update', value: { template: prepared.encode(), fields } } };
+}
+
+export function toCancel(tupleId: number, reason = ''): ChangeInit {
+  return { kind: { kind: 'cancel', value: { tupleId, reason: shortReason(reason) } } };
+}
+
+function positionOf(template: PreparedTemplate, field: Field): number {
+  checkField('field', field);
+  const path = template.pathOf(field);
+  if (!/^\d+$/.test(path)) rejectOption('field', field, 'a whole field, not a path into a record');
+  return Number(path);
 }

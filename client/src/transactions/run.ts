@@ -4,7 +4,9 @@ import { AggregateKind, type ChangeInit, type TransactionInit } from '@tuplet/pr
 import { failed, type Method, rejected, thrown } from '../calls/caller.ts';
 import {
   type CallOptions,
+  type CancelOptions,
   type Checks,
+  cancelChecks,
   checkedCount,
   checkField,
   checkFlag,
@@ -32,14 +34,24 @@ import {
   tagBytes,
   toOrder,
 } from '../calls/request-fields.ts';
+import { unwinding } from '../calls/scopes.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import type { ClaimKey } from '../claims/claim-link.ts';
 import type { Requests, Responses } from '../engine/operation.ts';
 import { errorFor, TupletError } from '../error.ts';
-import { tupleOf, tuplesByKey } from '../tuples/answers.ts';
+import { pause } from '../grpc/pause.ts';
+import { metaOf, tupleOf, tuplesByKey } from '../tuples/answers.ts';
 import { namingOf } from '../tuples/naming.ts';
 import { fromStored, type Value } from '../tuples/value.ts';
-import { toComplete, toDelete, toIncrement, toPut, toWrites } from './changes.ts';
+import {
+  toCancel,
+  toComplete,
+  toDelete,
+  toIncrement,
+  toPut,
+  toUpdate,
+  toWrites,
+} from './changes.ts';
 import { LostEdits } from './lost-edits.ts';
 import type { Transaction } from './transaction.ts';
 
@@ -67,10 +79,8 @@ export interface Waiting {
 /** What a run needs from its transaction. */
 export interface RunOwner {
   readonly calls: SpaceCalls;
-  readonly id: number;
-  readonly conflicts: number;
-  /** The latest place of the transaction in a wait queue. */
-  readonly place: Uint8Array | undefined;
+  /** What each request says about the transaction, besides its changes and checks. */
+  readonly header: TransactionInit;
   /** The options of the next request. */
   options(): CallOptions;
   interrupt(why: Interruption): void;
@@ -82,6 +92,7 @@ const takenMax = 10_000;
 const readManyChecks = { ...orderChecks, limit: manyChecks.limit };
 const takeManyChecks = { ...orderChecks, ...manyChecks };
 const incrementChecks = { wait: checkFlag };
+const reasonChecks = { reason: cancelChecks.reason };
 const transactOptions = Object.keys(waitChecks);
 
 export class TransactionRun implements Record<keyof Transaction, unknown> {
@@ -91,13 +102,17 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   readonly conditions: Map<ChangeInit, unknown> = new Map();
   readonly claims: CompletedClaim[] = [];
   readonly lostEdits: LostEdits = new LostEdits();
-  /** False once the function has ended, or was interrupted. */
-  isOpen = true;
+  /** `returned`: its function has returned, so it may commit. `discarded`: it was interrupted, or its function threw. */
+  state: 'open' | 'returned' | 'discarded' = 'open';
+  /** Whether its function still runs, also after the run was discarded. */
+  isRunning = true;
   /** Number of reads without an answer. */
   openReads = 0;
   readonly #owner: RunOwner;
   /** Reads wait for earlier takes, because they must not find the same tuples. */
   #lastTake: Promise<unknown> | undefined;
+  /** The ids of the jobs that it cancels. */
+  #cancelled: Set<number> | undefined;
 
   constructor(owner: RunOwner) {
     this.#owner = owner;
@@ -186,9 +201,36 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     });
   }
 
+  cancel(target: unknown, options?: Pick<CancelOptions, 'reason'>): Promise<number> {
+    return this.#read(methods.cancel, async () => {
+      checkOwnOptions(options, reasonChecks);
+      const known = metaOf(target as unknown[]);
+      if (known !== undefined && !this.lostEdits.hasRead(target))
+        rejectOption('the job', target, 'a template, or a tuple that this transaction has read');
+      const jobs = known === undefined ? await this.#find(target) : [target];
+      this.#cancelled ??= new Set();
+      const before = this.#cancelled.size;
+      for (const each of jobs) {
+        const { id = 0, job } = metaOf(each as unknown[]) ?? {};
+        if (this.#cancelled.has(id) || (job?.ending && !job.replaced)) continue;
+        this.#cancelled.add(id);
+        this.#add(toCancel(id, options?.reason));
+      }
+      return this.#cancelled.size - before;
+    });
+  }
+
   /** Runs a public method that reads, and adds its name to errors. */
-  async #read<Result>(method: Method, body: () => Promise<Result>): Promise<Result> {
-    if (!this.isOpen) return failed(hasEnded(), method);
+  #read<Result>(method: Method, body: () => Promise<Result>): Promise<Result> {
+    const discard = () =>
+      this.state === 'discarded' ? discarded().during(method.name) : undefined;
+    return unwinding(this.#runRead(method, body), discard);
+  }
+
+  async #runRead<Result>(method: Method, body: () => Promise<Result>): Promise<Result> {
+    // A function that retries each error in a loop must not block the event loop.
+    if (this.state === 'discarded') await pause(1);
+    if (this.state !== 'open') return failed(hasEnded(), method);
     this.openReads += 1;
     try {
       return await body();
@@ -259,21 +301,27 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
 
   async #send<Name extends ReadName>(name: Name, fields: Requests[Name]): Promise<Responses[Name]> {
     if (this.#lastTake !== undefined) await this.#lastTake;
-    if (!this.isOpen) return never();
-    const { calls, id, conflicts, place } = this.#owner;
-    const transaction: TransactionInit = { id, conflicts, place, changes: [...this.changes] };
+    this.#checkOpen();
+    const { calls, header } = this.#owner;
+    const transaction = { ...header, changes: [...this.changes], checks: [...this.checks] };
     const request = { ...fields, transaction };
     const response = await calls.send(name, request, this.#owner.options(), (each) => each);
-    if (!this.isOpen) return never();
+    this.#checkOpen();
     if (response.check.length > 0) this.checks.push(response.check);
     return response;
   }
 
-  /** An error could be caught, and the function would continue as if its read had failed. */
-  #interrupt(why: Interruption): Promise<never> {
-    if (this.isOpen) this.#owner.interrupt(why);
-    this.isOpen = false;
-    return never();
+  /** Discards the run. If the function catches the error, its outcome is ignored. */
+  #interrupt(why: Interruption): never {
+    if (this.state === 'open') {
+      this.state = 'discarded';
+      this.#owner.interrupt(why);
+    }
+    throw discarded();
+  }
+
+  #checkOpen(): void {
+    if (this.state !== 'open') throw this.state === 'discarded' ? discarded() : hasEnded();
   }
 
   // Changes
@@ -311,6 +359,13 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     );
   }
 
+  update(template: unknown, values: unknown, options?: never): void {
+    this.#change(methods.update, options, {}, () => {
+      this.#add(toUpdate(template, values), template);
+      this.lostEdits.onUpdated(values);
+    });
+  }
+
   complete(claim: CompletedClaim): void {
     this.#change(methods.complete, undefined, {}, () => {
       if (typeof claim?.completedElsewhere !== 'function') rejectOption('claim', claim, 'a claim');
@@ -326,7 +381,7 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     body: () => void,
   ): void {
     try {
-      if (!this.isOpen) throw hasEnded();
+      this.#checkOpen();
       checkOwnOptions(options, checks);
       body();
     } catch (error) {
@@ -361,8 +416,9 @@ function checkOwnOptions<Options extends object>(
   checkOptions(options, checks);
 }
 
-function never(): Promise<never> {
-  return new Promise(() => {});
+function discarded(): TupletError {
+  const message = 'this run of the transaction is discarded; let the error end its function';
+  return errorFor('RUN_DISCARDED', message);
 }
 
 function hasEnded(): TupletError {

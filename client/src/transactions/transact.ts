@@ -1,15 +1,19 @@
 /** Runs the function of a transaction until it commits. */
 import type { ChangeInit, CommitResponse, TransactionInit, WaitInit } from '@tuplet/proto/contract';
 import { rejectOption, shown, timeoutOf } from '../calls/options.ts';
-import { openTransaction, type SpaceCalls } from '../calls/space-calls.ts';
+import { toDuration } from '../calls/request-fields.ts';
+import { transactionScope } from '../calls/scopes.ts';
+import type { SpaceCalls } from '../calls/space-calls.ts';
 import { timedOut } from '../engine/reasons.ts';
 import { errorFor, TupletError } from '../error.ts';
 import { Matcher, Rest, Union } from '../tuples/matched.ts';
-import { type Interruption, type RunOwner, TransactionRun, type Waiting } from './run.ts';
+import { type Interruption, TransactionRun, type Waiting } from './run.ts';
 import type { TransactOptions } from './transaction.ts';
 
 /** The random part of an id decides between transactions that begin in the same millisecond. */
 const idsPerMs = 1_024;
+/** A run can have more checks than one request, so they are confirmed in groups of this many. */
+const checksAtOnce = 100;
 let lastId = 0;
 
 /** How a transaction commits and waits. Those of a claim also end it, or store its step. */
@@ -48,22 +52,40 @@ export async function transact(
   const time = new TimeLimits(options);
   const shared = { calls, time, committer };
   let { place } = committer;
-  for (let conflicts = 0; ; ) {
-    const { run, outcome } = await runOnce(body as never, { calls, id, conflicts, place, time });
-    const reads = { id, conflicts, place, checks: run.checks };
-    let why: Interruption;
-    if (outcome.kind === 'conflict' || outcome.kind === 'waits') why = outcome;
-    else {
-      const rejection = await finish(shared, run, outcome, reads).catch(toInterruption);
-      if (rejection !== undefined) why = rejection;
-      else if (outcome.kind === 'threw') throw outcome.error;
-      else return outcome.result;
+  let conflicts = 0;
+  let longestRunMs = 0;
+  let conflict: TupletError | undefined;
+  try {
+    for (;;) {
+      const longestRun = conflicts > 0 ? toDuration(Math.ceil(longestRunMs)) : undefined;
+      const beganMs = performance.now();
+      const { run, outcome } = await runOnce(shared, body as never, {
+        id,
+        conflicts,
+        place,
+        longestRun,
+      });
+      longestRunMs = Math.max(longestRunMs, performance.now() - beganMs);
+      const reads = { id, conflicts, place, checks: run.checks };
+      let why: Interruption;
+      if (outcome.kind === 'waits') why = outcome;
+      else if (outcome.kind === 'conflict') why = await release(shared, reads, outcome);
+      else {
+        const rejection = await finish(shared, run, outcome, reads).catch(toInterruption);
+        if (rejection !== undefined) why = rejection;
+        else if (outcome.kind === 'threw') throw outcome.error;
+        else return outcome.result;
+      }
+      // The conflict that ends a wait does not count, even if the time to wait is over by then.
+      conflicts = why.kind === 'waits' && time.canWait ? 0 : conflicts + 1;
+      if (why.kind === 'waits') place = why.place ?? place;
+      conflict = why.kind === 'waits' ? await awaitConflict(shared, reads, why) : why.error;
+      if (conflicts > 0 && time.isOver) throw keepsConflicting(conflicts, conflict);
     }
-    // The conflict that ends a wait does not count, even if the time to wait is over by then.
-    conflicts = why.kind === 'waits' && time.canWait ? 0 : conflicts + 1;
-    if (why.kind === 'waits') place = why.place ?? place;
-    const conflict = why.kind === 'waits' ? await awaitConflict(shared, reads, why) : why.error;
-    if (conflicts > 0 && time.isOver) throw keepsConflicting(conflicts, conflict);
+  } catch (error) {
+    const isTimeout =
+      time.isOver && error instanceof TupletError && error.reason === 'DEADLINE' && error.definite;
+    throw isTimeout && conflict && conflicts > 0 ? keepsConflicting(conflicts, conflict) : error;
   }
 }
 
@@ -98,18 +120,22 @@ function committerOf(calls: SpaceCalls): Committer {
   };
 }
 
+/** Resolves when the function has ended, or earlier if its run is discarded. */
 function runOnce(
+  { calls, time }: Shared,
   body: (tx: TransactionRun) => unknown,
-  { time, ...owner }: Omit<RunOwner, 'options' | 'interrupt'> & { time: TimeLimits },
+  header: TransactionInit,
 ): Promise<{ readonly run: TransactionRun; readonly outcome: End | Interruption }> {
   return new Promise((resolve) => {
-    const end = (outcome: End | Interruption): void => {
-      run.isOpen = false;
+    const interrupt = (outcome: Interruption): void => resolve({ run, outcome });
+    const run = new TransactionRun({ calls, header, options: () => time.options(), interrupt });
+    const end = (outcome: End): void => {
+      run.isRunning = false;
+      if (run.state === 'open') run.state = outcome.kind === 'returned' ? 'returned' : 'discarded';
       resolve({ run, outcome });
     };
-    const run = new TransactionRun({ ...owner, options: () => time.options(), interrupt: end });
-    openTransaction
-      .run({ calls: owner.calls, run }, async () => body(run))
+    transactionScope
+      .run({ target: calls, run }, async () => body(run))
       .then(
         (result) =>
           end(
@@ -122,17 +148,35 @@ function runOnce(
   });
 }
 
+/** Ends the reads of a run that a conflict has interrupted. The answer names the record that has changed. */
+async function release(
+  shared: Shared,
+  reads: TransactionInit,
+  why: Interruption,
+): Promise<Interruption> {
+  if (shared.time.isOver) return why;
+  return (await confirm(shared, { ...reads, place: undefined }).catch(toInterruption)) ?? why;
+}
+
+/** Rejects with CONFLICT unless all reads of a run were valid at one instant. */
+async function confirm({ calls, time }: Shared, reads: TransactionInit): Promise<undefined> {
+  const checks = [...(reads.checks ?? [])];
+  while (checks.length > checksAtOnce) {
+    const some = { ...reads, place: undefined, checks: checks.splice(0, checksAtOnce) };
+    await calls.commit(some, time.options());
+  }
+  await calls.commit({ ...reads, checks }, time.options());
+}
+
 /** Commits a run, or confirms that its error is not the result of inconsistent reads. */
 async function finish(
-  { calls, time, committer }: Shared,
+  shared: Shared,
   run: TransactionRun,
   end: End,
   reads: TransactionInit,
 ): Promise<undefined> {
-  if (end.kind === 'threw') {
-    await calls.commit(reads, time.options());
-    return;
-  }
+  if (end.kind === 'threw') return confirm(shared, reads);
+  const { time, committer } = shared;
   const commit = committer.commit({ ...reads, changes: run.changes }, end.result, time.options());
   // A worker's commit can wait for room indefinitely, so that time does not count.
   await (committer.wait ? time.excluding(commit) : commit).catch((error) => {
@@ -201,7 +245,8 @@ class TimeLimits {
   }
 
   get isOver(): boolean {
-    return performance.now() >= this.#endMs;
+    // A timer can fire a millisecond early.
+    return performance.now() + 1 >= this.#endMs;
   }
 
   get canWait(): boolean {

@@ -2,6 +2,7 @@
 import type { Float } from '@tuplet/proto';
 import type {
   CallOptions,
+  CancelOptions,
   Field,
   IncrementOptions,
   ManyOptions,
@@ -13,6 +14,7 @@ import type {
 import type { ClaimKey } from '../claims/claim-link.ts';
 import type { MatchedTuple } from '../tuples/matched.ts';
 import type { Template } from '../tuples/template.ts';
+import type { Named, NewValues } from '../tuples/tuple-type.ts';
 import type { GivenTuple, Storable, TagOrType, WithTag } from '../tuples/typed.ts';
 import type { Value, Writable } from '../tuples/value.ts';
 
@@ -35,7 +37,9 @@ type Own<Options> = Omit<Options, keyof CallOptions>;
  * One run of a transaction. Its methods are those of a space. Reads must be awaited, and see the transaction's
  * own changes. Changes are buffered, and take effect at the commit.
  *
- * A run can read inconsistent data. It is then retried, and its result or error never reaches the caller.
+ * After a conflict, or when it must wait, a run is discarded: its open and later calls reject with RUN_DISCARDED, so its
+ * `finally` blocks run. Whatever it returns or throws then is ignored. The same holds for a run that has read
+ * inconsistent data from several partitions.
  */
 export interface Transaction {
   /** See `Space.get`. */
@@ -103,8 +107,8 @@ export interface Transaction {
   ): Promise<MatchedTuple<From>[]>;
 
   /**
-   * Discards this run, and runs the function again when something that it has read changes. The promise never
-   * resolves. A job waits without its worker, as in `read`. But there is no wait queue: a change wakes all such
+   * Discards this run, and runs the function again when something that it has read changes. The promise always
+   * rejects. A job waits without its worker, as in `read`. But there is no wait queue: a change wakes all such
    * transactions, so prefer `read`, `take` or `increment` if many compete.
    *
    * ```ts
@@ -128,8 +132,23 @@ export interface Transaction {
   /** See `Space.put`. */
   put<const Fields extends GivenTuple>(tuple: Storable<Fields>, options?: Own<PutOptions>): void;
 
-  /** See `Space.delete`. */
+  /** See `Space.update`. If no tuple matches at the commit, the transaction rejects with CONDITION_FAILED. */
+  update<const From extends Template>(template: From, values: NewValues<From>): void;
+
+  /** Removes the tuple with this key, and lets no job clean up: see `Space.delete`. */
   delete(tag: TagOrType, key: Writable): void;
+
+  /**
+   * Cancels the matching jobs at the commit, up to 1,000, and resolves with their number. Jobs that have finished or are
+   * already ending do not count, so of several transactions only one gets a job. See `Space.cancel`.
+   *
+   * ```ts
+   * if (await tx.cancel(Order.where({ id }))) tx.write(['mail', id, 'cancelled']);
+   * ```
+   *
+   * Instead of a template, you can pass a tuple that this transaction has read.
+   */
+  cancel(target: Template | Named, options?: Pick<CancelOptions, 'reason'>): Promise<number>;
 
   /**
    * Adds `delta` to a field of a matching tuple. It reads nothing, so it causes no conflict. If no tuple matches at

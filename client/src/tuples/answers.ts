@@ -36,7 +36,7 @@ export interface TupleMeta {
   readonly deliveries: number;
   /** When the tuple expires. Undefined if never. */
   readonly leaseEnd: Timestamp | undefined;
-  /** When the tuple was written, by the partition's clock. */
+  /** When the tuple was written, or its job has last started over, by the partition's clock. */
   readonly writtenAt: Timestamp | undefined;
   /** Its state when it was found. */
   readonly state: TupleState;
@@ -87,18 +87,18 @@ export interface Job {
   readonly ending: Ending | undefined;
   /** The `Claim.sleep`, the `Claim.waitFor` or the transaction that the job waits in. It lasts at most until `due`. */
   readonly wait: Wait | undefined;
-  /** Set if its last worker had `onDead`. If the job is stopped, it then waits for such a worker. */
+  /** Set if its last worker had `onDead`. If the job is cancelled, it then waits for such a worker. */
   readonly canEnd?: boolean;
   /** Set if a put with a delay has changed it while it ran. The job starts over afterwards. */
   readonly replaced?: boolean;
 }
 
 /** The causes of an early end, in the order of their numbers in the contract. */
-export const endingCauses = ['stopped', 'failed', 'late'] as const;
+export const endingCauses = ['cancelled', 'failed', 'late', 'expired'] as const;
 
 /** Why a job ends early. */
 export interface Ending {
-  /** `stopped`: by `Space.jobs.stop` or a put with a delay. `failed`: too often, or for good. `late`: by its deadline. */
+  /** `cancelled`: by a client. `failed`: too often, or for good. `late`: by its deadline. `expired`: by its lease. */
   readonly cause: (typeof endingCauses)[number];
   readonly reason: string;
 }
@@ -216,7 +216,7 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
     ending:
       ending === null
         ? undefined
-        : { cause: endingCauses[ending.cause - 1] ?? 'stopped', reason: ending.reason },
+        : { cause: endingCauses[ending.cause - 1] ?? 'cancelled', reason: ending.reason },
     wait:
       wait === null
         ? undefined

@@ -38,6 +38,8 @@ export interface Names {
   readonly names: readonly string[];
   /** Returns a tuple with named fields. */
   convert(values: readonly Value[]): object;
+  /** Throws if a list or record does not fit the field at this position. */
+  checkContents(position: number, value: never): void;
   /** Throws the error for an unknown name. */
   rejectName(name: string): never;
 }

@@ -10,7 +10,7 @@ import { type Converter, t, tupleTest } from './template.ts';
 import type { FieldDefinition, FieldTypes, TupleType } from './tuple-type.ts';
 import { toStored, type Value, type Writable } from './value.ts';
 
-type Fields = Record<string, unknown>;
+type Fields = Record<string, unknown> & { [newerFields]?: NewerFields };
 
 interface NamedField {
   readonly definition: FieldDefinition;
@@ -21,6 +21,17 @@ interface NamedField {
 
 /** Maps each `TupleType` and each of its tuples to their Naming. */
 const namings = newMark<Naming>();
+
+/**
+ * The property with the fields that a newer program has added (semantics 7.17). A spread copies it, so an older program
+ * passes them on.
+ */
+const newerFields: unique symbol = Symbol('newer fields');
+
+interface NewerFields {
+  readonly naming: Naming;
+  readonly values: readonly Value[];
+}
 
 /** Undefined unless the argument is a `TupleType`, or one of its tuples. */
 export function namingOf(target: unknown): Naming | undefined {
@@ -67,6 +78,8 @@ export class Naming implements Converter, Names {
       const value = values[at + 1] ?? null;
       tuple[definition.name] = convert && value !== null ? convert(value) : value;
     }
+    const arity = this.names.length + 1;
+    if (values.length > arity) tuple[newerFields] = { naming: this, values: values.slice(arity) };
     namings.set(tuple, this);
     return tuple;
   }
@@ -74,12 +87,22 @@ export class Naming implements Converter, Names {
   /** The list for a tuple of this type. The program can have changed it. */
   toList(tuple: unknown): readonly Writable[] {
     const values = this.#valuesOf(tuple);
-    for (const [at, { definition, hasContents }] of this.#fields.entries()) {
-      const value = values[at] ?? null;
-      if (hasContents && value !== null && !hasContents(encodeTuple([toStored(value)])))
-        this.#reject(definition.name, `does not match its type, got ${shown(value)}`);
-    }
-    return [this.tag, ...values];
+    for (const [at, value] of values.entries()) this.checkContents(at + 1, value);
+    return [this.tag, ...values, ...(this.#newerFieldsOf(tuple)?.values ?? [])];
+  }
+
+  /** Checks a value for the field at a position, from 1. The server checks only its kind. */
+  checkContents(position: number, value: Writable): void {
+    const { definition, hasContents } = this.#fields[position - 1] ?? {};
+    if (definition && hasContents && value !== null && !hasContents(encodeTuple([toStored(value)])))
+      this.#reject(definition.name, `does not match its type, got ${shown(value)}`);
+  }
+
+  /** They belong only to the same version of the same tag. */
+  #newerFieldsOf(given: unknown): NewerFields | undefined {
+    const newer = (given as Fields)[newerFields];
+    const { tag, names } = newer?.naming ?? {};
+    return tag === this.tag && names?.length === this.names.length ? newer : undefined;
   }
 
   /** Options in the wrong parentheses would be ignored. `map` passes a position as its second argument. */
@@ -95,6 +118,8 @@ export class Naming implements Converter, Names {
     const tuple: Fields = {};
     for (const [at, name] of this.names.entries())
       tuple[name] = isDate(values[at]) ? toStored(values[at]) : values[at];
+    const newer = this.#newerFieldsOf(given);
+    if (newer !== undefined) tuple[newerFields] = newer;
     namings.set(tuple, this);
     return tuple;
   }

@@ -1,6 +1,7 @@
 /** The types of tuples with named fields. `Space.define` infers them, and naming.ts implements them. */
 import type { KindName, Timestamp } from '@tuplet/proto';
 import type { Matcher, Nullable, Union } from './matched.ts';
+import type { Writable } from './value.ts';
 
 /**
  * The fields after the tag, in their order. Each is `t.bool`, `t.int`, `t.bigint`, `t.number`, `t.string`, `t.bytes`,
@@ -56,6 +57,12 @@ type NullableNames<Fields> = {
 export type GivenFields<Fields> = {
   readonly [Name in Exclude<keyof Fields, NullableNames<Fields>>]: Given<Fields[Name]>;
 } & { readonly [Name in NullableNames<Fields>]?: Given<Fields[Name]> | undefined };
+
+/** The fields that `update` sets in a match of a template: by their names, or else by their positions. */
+export type NewValues<From> =
+  From extends Union<infer Tuple extends Named>
+    ? { readonly [Name in keyof Tuple]?: Given<Tuple[Name]> }
+    : Readonly<Record<number, Writable>>;
 
 /** A value or a matcher for some fields. */
 export type Conditions<Fields> = {

@@ -45,19 +45,6 @@ type StorableFields<Type, At extends Depth> = {
 /** Any argument that can be a tuple. */
 export type GivenTuple = readonly unknown[] | Named;
 
-/**
- * What `cancel` returns for a template: a number. A variable can also contain a tuple that the SDK
- * has returned. Then it is a boolean.
- */
-export type Cancelled<From> = From extends unknown[] ? number | boolean : number;
-
-/** The id of a tuple, or a tuple that the SDK has returned. With matchers, it is a template. */
-export type Single<Reference> = Reference extends readonly unknown[]
-  ? [Extract<Reference[number], Matcher<unknown> | Rest>] extends [never]
-    ? Reference
-    : 'expected a tuple or its id, not a template'
-  : Reference;
-
 /** One version of a tuple. */
 export interface TupleVersion {
   /** The tuple's id. */

@@ -121,7 +121,7 @@ async function stepTogether(
   await Promise.allSettled([results, ...each]);
   await results;
   const isCut = claims.length > 1 && claims.some(({ interruption }) => interruption);
-  if (isCut) throw new Requeue('another job of its batch was stopped or lost');
+  if (isCut) throw new Requeue('another job of its batch was cancelled or lost');
   return await Promise.all(each);
 }
 

@@ -8,11 +8,13 @@ import type {
 } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
 import { isTupleList } from '../calls/request-fields.ts';
+import type { HandlerScope } from '../calls/scopes.ts';
 import { timeLeft, withinTimeout } from '../calls/time-left.ts';
 import { ActiveClaim } from '../claims/active-claim.ts';
 import type { ClaimCalls } from '../claims/claim-calls.ts';
 import { type ClaimLink, type ClaimWorker, leavesClaim } from '../claims/claim-link.ts';
 import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
+import type { Suspension } from '../claims/suspension.ts';
 import { messageOf, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { tagOf } from '../tracing/traces.ts';
@@ -55,7 +57,7 @@ export type Return = PromiseSettledResult<unknown>;
 export interface JobOwner {
   readonly stream: ResumingStream;
   readonly space: ClaimCalls;
-  readonly options: Pick<WorkerOptions<never>, 'claimTimeoutMs' | 'deadlineMs' | 'onDead'>;
+  readonly options: Pick<WorkerOptions<never>, 'claimTimeoutMs'>;
   /** Aborts when the worker is closed. */
   readonly closing: AbortSignal;
   /** Tells the program of a failure. `isOwn`: the handler has not thrown it. */
@@ -73,7 +75,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   readonly claim: ActiveClaim;
   readonly worker: ClaimWorker = this;
   isInBatch = false;
-  leave: () => void = ignore;
+  leave: (suspension: Suspension) => void = ignore;
   readonly #owner: JobOwner;
   /** The steps that run or store their results. */
   #steps: Set<Promise<unknown>> | undefined;
@@ -89,11 +91,6 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
 
   get hasTimeout(): boolean {
     return this.#owner.options.claimTimeoutMs !== undefined;
-  }
-
-  get recordsSteps(): boolean {
-    const { onDead, deadlineMs } = this.#owner.options;
-    return this.claim.ending === undefined && (onDead ?? deadlineMs) !== undefined;
   }
 
   settle(item: SettlementInit, options?: CallOptions): Promise<void> {
@@ -134,11 +131,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
 
   /** Resolves when the running steps have stored their results, or have failed. */
   async stepsEnded(): Promise<void> {
-    await new Promise((resolve) => {
-      // A step that begins to wait never ends.
-      this.leave = () => resolve(undefined);
-      void Promise.allSettled(this.#steps ?? []).then(resolve);
-    });
+    await Promise.allSettled(this.#steps ?? []);
   }
 
   async whenRoom(call: () => Promise<unknown>): Promise<unknown> {
@@ -154,22 +147,21 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     }
   }
 
-  /** Settles like `work`, or resolves when the job begins to wait. */
-  run(work: (job: WorkerJob) => unknown): Promise<unknown> {
+  /** Settles like `work`, which calls `handler`, or resolves when the job begins to wait. */
+  run(work: () => unknown, handler: unknown, scope: HandlerScope | undefined): Promise<unknown> {
     return new Promise<unknown>((resolve, reject) => {
-      let hasLeft = false;
-      this.leave = () => {
-        hasLeft = true;
-        // The step of a transaction that waits never ends.
+      const working = Promise.resolve(work());
+      working.then(resolve, reject);
+      this.leave = (suspension) => {
+        const ended = (thrown?: unknown): void => {
+          if (scope !== undefined) scope.fence = undefined;
+          suspension.handlerEnded(handler, thrown);
+        };
+        if (scope !== undefined) scope.fence = () => suspension.refusal();
+        working.then(() => ended(), ended);
         this.#steps?.clear();
         resolve(undefined);
       };
-      const returned = (result: unknown): void => {
-        // A handler that awaits its wait never returns.
-        if (hasLeft) this.#owner.failed(new Failure(unawaitedMessage), this.claim, true);
-        resolve(result);
-      };
-      Promise.resolve(work(this)).then(returned, reject);
     });
   }
 
@@ -237,12 +229,12 @@ function ignore(): void {}
 /** Whether an error is an ordinary end of the work, of which the program need not learn. */
 function isExpected(error: unknown, claim: ActiveClaim): boolean {
   const { interruption } = claim;
-  if (interruption instanceof TupletError && interruption.reason === 'TUPLE_CANCELLED') return true;
+  if (interruption instanceof TupletError && interruption.reason === 'TUPLE_DELETED') return true;
   // A handler that was told to stop usually throws, and not always the reason of its signal.
   if (interruption instanceof Failure || error instanceof Requeue) return true;
   try {
     if (!(error instanceof TupletError)) return false;
-    if (isContended(error) || error.reason === 'TUPLE_STOPPED') return true;
+    if (isContended(error) || error.reason === 'JOB_CANCELLED') return true;
     return error.reason === 'OUTCOME_UNKNOWN' && endKinds.has(error.operation) && claim.isSettled;
   } catch {
     // The program has defined a getter that throws.

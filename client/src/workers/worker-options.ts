@@ -57,8 +57,8 @@ export interface WorkerOptions<Tuple> {
    */
   readonly onFailure?: (error: unknown, claim: Claim<Tuple>) => void;
   /**
-   * Runs instead of the handler when a job would be dead, because of errors, crashes, `Space.jobs.stop`, its
-   * deadline, or a Failure with `retry: false`. `claim.steps` has the steps to undo. The results are written
+   * Runs instead of the handler when a job ends early: because of errors, crashes, `Space.cancel`, its deadline,
+   * its lease, or a Failure with `retry: false`. `claim.steps` has the steps to undo. The results are written
    * exactly once, together with the removal of the job.
    *
    * If it throws or its process dies, it runs again, and the handler never does. So put its own actions
@@ -66,12 +66,12 @@ export interface WorkerOptions<Tuple> {
    * runs `onDead` again.
    *
    * Give this option to all workers of these jobs: if the last attempt fails in a worker without
-   * `onDead`, the job is dead. It does not run for jobs that expire or are removed with `cancel`.
+   * `onDead`, the job is dead. It does not run after `Space.delete`, or if a job expires before a worker has claimed it.
    */
   readonly onDead?: EndHandler<Tuple>;
   /**
    * A job must be done this many ms after it was written, including its delay and all attempts. After
-   * that, it is stopped as by `Space.jobs.stop`: it can write no results, and goes to `onDead` or is dead.
+   * that, it can write no results, and goes to `onDead` or is dead.
    * Default: no limit.
    */
   readonly deadlineMs?: number;

@@ -1,6 +1,5 @@
 /** Workers: run a handler for each job that their node sends, and decide what happens if it hangs. */
 
-import { AsyncLocalStorage } from 'node:async_hooks';
 import { setImmediate } from 'node:timers';
 import { encodeTemplate, Fifo, manyMax, readStatus } from '@tuplet/proto';
 import type { Assignment, ClaimToken, WorkStartInit } from '@tuplet/proto/contract';
@@ -16,6 +15,7 @@ import {
   rejectOption,
 } from '../calls/options.ts';
 import { toDuration } from '../calls/request-fields.ts';
+import { type HandlerScope, handlerScope } from '../calls/scopes.ts';
 import type { ActiveClaim } from '../claims/active-claim.ts';
 import { type ClaimCalls, toClaimOptions } from '../claims/claim-calls.ts';
 import { BatchFailure, Postponement } from '../claims/failure.ts';
@@ -91,7 +91,7 @@ interface JobSource {
 }
 
 /** One call of the handler. */
-interface Run {
+interface Run extends HandlerScope {
   readonly jobs: readonly WorkerJob[];
   /** Set once the handler can no longer complete any of its jobs. */
   hangTimer: NodeJS.Timeout | undefined;
@@ -99,9 +99,6 @@ interface Run {
 
 type AnyOptions = WorkerOptions<unknown> & BatchOptions<number | undefined>;
 type AnyHandler = (...args: readonly unknown[]) => unknown;
-
-/** The call of a handler that the running code belongs to. */
-const currentRun = new AsyncLocalStorage<Run>();
 
 export class StreamWorker implements Worker {
   readonly done: Promise<void>;
@@ -185,7 +182,7 @@ export class StreamWorker implements Worker {
     this.#closing.abort();
     this.stream.drain();
     this.#next();
-    const run = currentRun.getStore();
+    const run = handlerScope.getStore() as Run | undefined;
     if (run === undefined || !this.#running.has(run)) await this.#ended.promise;
   }
 
@@ -247,7 +244,7 @@ export class StreamWorker implements Worker {
     const jobs = batch.map(
       (each) => new WorkerJob(each, tupleOf(each.stored, converter), this.#owner),
     );
-    const run = { jobs, hangTimer: undefined };
+    const run = { jobs, hangTimer: undefined, fence: undefined };
     for (const job of jobs) this.#jobs.set(claimName(job.assignment.claim), [job, run]);
     this.#host.heartbeatThread.claimed(this.stream.session, this.#options.stallTimeoutMs);
     this.#waiting.push(run);
@@ -296,7 +293,7 @@ export class StreamWorker implements Worker {
     const jobs = run.jobs.filter(({ claim }) => !claim.isSettled);
     const { traces } = this.#source.space.calls;
     const isBatch = this.#options.batch !== undefined;
-    const handle = (): Promise<Return[]> => currentRun.run(run, () => this.#handle(jobs));
+    const handle = (): Promise<Return[]> => handlerScope.run(run, () => this.#handle(run, jobs));
     const returns = await (traces.isOn
       ? traces.process(
           jobs.map(({ claim }) => claim),
@@ -313,7 +310,7 @@ export class StreamWorker implements Worker {
   }
 
   /** Resolves with how the work has ended for each job. */
-  #handle(jobs: readonly WorkerJob[]): Promise<Return[]> {
+  #handle(run: Run, jobs: readonly WorkerJob[]): Promise<Return[]> {
     const [handler, onDead] = [this.#handler, this.#options.onDead as AnyHandler | undefined];
     const isBatch = this.#options.batch !== undefined;
     const together = isBatch ? jobs.filter(({ claim }) => claim.ending === undefined) : [];
@@ -323,7 +320,11 @@ export class StreamWorker implements Worker {
       if (ending && onDead) return onDead(tuple, ending.reason, job.claim);
       return batch?.then((all) => all[together.indexOf(job)]) ?? handler(tuple, job.claim);
     };
-    return Promise.allSettled(jobs.map((job) => job.run(outcome)));
+    // Jobs that share a scope must not fence each other.
+    const scope = jobs.length === 1 ? run : undefined;
+    return Promise.allSettled(
+      jobs.map((job) => job.run(() => outcome(job), job.claim.ending ? onDead : handler, scope)),
+    );
   }
 
   #reported(job: WorkerJob): void {

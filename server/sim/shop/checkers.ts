@@ -11,13 +11,13 @@ import { endText, finishedJobsIn } from '../tap.ts';
 import { type Books, type Claimed, fieldsOf, isRemoval, type ShopEvent } from './books.ts';
 import {
   atOnceMax,
+  endingReason,
   failuresMax,
   finalReason,
   longDelayMs,
   messageRate,
   resultTag,
   type ShopOptions,
-  stopReason,
 } from './settings.ts';
 
 /** A run at rest. */
@@ -72,7 +72,7 @@ function checkCopy({ record }: ShopAtRest, { tuple }: Claimed, original: Origina
   if (original.isDead) say('was claimed, although its original is dead');
   if (original.dueMs !== undefined) say('was claimed during its delay');
   if ((tuple.failures ?? 0) < original.failures) say('has lost failures');
-  const stop = tuple.job?.cause === 'failed' ? undefined : tuple.job?.stopReason;
+  const stop = tuple.job?.cause === 'failed' ? undefined : tuple.job?.endingReason;
   if (stop !== original.stop) say(`has the stop ${stop}`);
   const hasStep = tuple.job?.steps.some(({ name }) => name === 'copied') ?? false;
   if (hasStep !== original.steps.length > 0) say('has other steps than its original');
@@ -81,11 +81,11 @@ function checkCopy({ record }: ShopAtRest, { tuple }: Claimed, original: Origina
 /** Semantics 5.26 and 5.27. */
 function checkStop({ books, record }: ShopAtRest, { askedAt, canEnd, tuple }: Claimed): void {
   const say = (text: string): void => record.say('stops', `job ${tuple.id} ${text}`);
-  if (tuple.job?.stopReason === undefined) {
+  if (tuple.job?.endingReason === undefined) {
     if (books.stoppedAt(tuple.id) < askedAt) say('was stopped, but a later claim was not told');
   } else if (!canEnd) say('is ending, but went to a claim that cannot end it');
   else if (isEndedAsReplaced(tuple)) {
-    if (fieldsOf(tuple).tag !== 'digest') say(`has the stop ${tuple.job.stopReason}`);
+    if (fieldsOf(tuple).tag !== 'digest') say(`has the stop ${tuple.job.endingReason}`);
   } else if (tuple.job.cause === 'stopped') {
     if (books.stops.has(tuple.id)) record.count('a claim ended a stopped job');
     else say('is stopped, but no client has asked for that');
@@ -94,7 +94,7 @@ function checkStop({ books, record }: ShopAtRest, { askedAt, canEnd, tuple }: Cl
 
 function checkExhausted({ record }: ShopAtRest, { tuple }: Claimed): void {
   record.count('a claim ended an exhausted job');
-  if ((tuple.failures ?? 0) < failuresMax && tuple.job?.stopReason !== finalReason)
+  if ((tuple.failures ?? 0) < failuresMax && tuple.job?.endingReason !== finalReason)
     record.say('stops', `job ${tuple.id} is exhausted after ${tuple.failures} failures`);
 }
 
@@ -289,11 +289,11 @@ function checkFairness(
 
 /** How a job ends if this claim completes it. */
 function outcomeOf(claimed: StoredTuple | undefined): string {
-  if (claimed?.job?.stopReason === undefined) return 'completed';
+  if (claimed?.job?.endingReason === undefined) return 'completed';
   return claimed.job.cause === 'failed' ? 'failed' : 'stopped';
 }
 
 /** Whether a claimed job has a stop that no client has worded. */
 function isEndedAsReplaced(claimed: StoredTuple): boolean {
-  return outcomeOf(claimed) === 'stopped' && claimed.job?.stopReason !== stopReason;
+  return outcomeOf(claimed) === 'stopped' && claimed.job?.endingReason !== endingReason;
 }

@@ -18,7 +18,7 @@ export const jobTags = ['order', 'digest', 'mail', 'text', 'task'] as const;
 /** The result of a job. No worker takes it. */
 export const resultTag = 'result';
 /** The reason of each stop that a client asks for. */
-export const stopReason = 'enough';
+export const endingReason = 'enough';
 /** The reason of each failure that allows no other attempt. */
 export const finalReason = 'never';
 export const failuresMax = 3;

@@ -22,6 +22,7 @@ import { Keyed } from './keyed.ts';
 import { Readers } from './readers.ts';
 import {
   definitionsOf,
+  endingReason,
   finalReason,
   jobTags,
   keysCount,
@@ -31,7 +32,6 @@ import {
   shopName,
   shopOptionsOf,
   shopSettingsOf,
-  stopReason,
 } from './settings.ts';
 import { Workers } from './workers.ts';
 import { Workflows } from './workflows.ts';
@@ -220,7 +220,7 @@ export class Shop {
       crashes: 0,
       reasons: failures > 0 ? ['earlier'] : [],
       steps: failures > 0 ? [{ kind: 'step', name: 'copied', result: undefined }] : [],
-      stop: random.chance(1, 6) ? stopReason : undefined,
+      stop: random.chance(1, 6) ? endingReason : undefined,
     };
     const tuples = [{ ...this.#newTuple(tag, key, original), original }];
     await this.#client.call({ kind: 'write', space, operation: undefined, tuples });
@@ -311,7 +311,7 @@ export class Shop {
       space,
       operation: undefined,
       tuple,
-      stop: stopReason,
+      stop: endingReason,
     } as const;
     const answer = await this.#client.call(request);
     if (answer?.kind !== 'removed' || !answer.found) return;
@@ -366,7 +366,7 @@ export class Shop {
 
   async #settle(job: StoredTuple, outcome: ClaimEnd): Promise<void> {
     const answer = await this.#client.call(endOf(space, job, outcome));
-    if (answer === undefined || !('reason' in answer) || answer.reason !== 'TUPLE_STOPPED') return;
+    if (answer === undefined || !('reason' in answer) || answer.reason !== 'JOB_CANCELLED') return;
     const { record } = this.#place;
     if (outcome.kind !== 'complete' || !this.#books.stops.has(job.id)) {
       record.say('stops', `job ${job.id} could not ${outcome.kind} because of a stop`);

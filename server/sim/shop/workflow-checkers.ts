@@ -144,7 +144,7 @@ function checkWake(
   const results = steps.map((step) => step && (step.tuples ?? []).map(decodeFields));
   if (new Set(results.map((each) => JSON.stringify(each))).size > 1) say('its result has changed');
   // A stop or a deadline can end the wait at any time.
-  if (later[0] === undefined || later[0].tuple.job?.stopReason !== undefined) return;
+  if (later[0] === undefined || later[0].tuple.job?.endingReason !== undefined) return;
   const [taken] = results;
   const { signals, count, timeoutMs = Number.POSITIVE_INFINITY } = wait;
   if (taken === undefined) say('the job has continued without this step');
@@ -218,7 +218,8 @@ function checkEscape(
   }
   const claims = books.claimsOf(tuple).filter(({ askedAt }) => askedAt > answeredAt);
   const since = [...claims.map((each) => each.tuple), ...left.filter(({ id }) => id === tuple.id)];
-  const isEnding = kind !== 'completed' && since.every(({ job }) => job?.stopReason !== undefined);
+  const isEnding =
+    kind !== 'completed' && since.every(({ job }) => job?.endingReason !== undefined);
   if (sweep.kind === 'stop' && isEnding) record.count('a sweep stopped a job');
   else record.say('sweeps', `job ${tuple.id} has escaped a ${sweep.kind} of tenant ${sweep.owner}`);
 }
@@ -239,7 +240,7 @@ function checkDeadline(
     if (tuple.job?.cause === 'late') {
       if (!isLate) say('was ended before its deadline');
       else if (kind === 'claimed') record.count('a claim ended a late job');
-    } else if (hasDeadline && isLate && tuple.job?.stopReason === undefined)
+    } else if (hasDeadline && isLate && tuple.job?.endingReason === undefined)
       say(`was ${kind} after its deadline`);
   }
 }

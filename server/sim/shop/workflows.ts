@@ -134,9 +134,9 @@ export class Workflows {
     await this.#clients.pause(random.pick([5, 100]));
     const choice = random.below(10);
     // An ending job dies of this, and an ordinary one becomes ending.
-    if (choice < (job?.stopReason === undefined ? 1 : 4))
+    if (choice < (job?.endingReason === undefined ? 1 : 4))
       await this.#settle(claim, { kind: 'fail', reason: 'never', retryMs: 0, isFinal: true });
-    else if (job?.stopReason !== undefined || choice === 9)
+    else if (job?.endingReason !== undefined || choice === 9)
       await this.#settle(claim, { kind: 'complete', changes: [] });
     else if (choice < 2) {
       claim.batchMax = random.between(1, 2);

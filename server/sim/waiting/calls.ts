@@ -12,8 +12,8 @@ const verdicts: readonly string[] = [
   'CONFLICT',
   'MUST_WAIT',
   'CLAIM_LOST',
-  'TUPLE_STOPPED',
-  'TUPLE_CANCELLED',
+  'JOB_CANCELLED',
+  'TUPLE_DELETED',
 ];
 
 export interface OpenCall {

@@ -129,7 +129,7 @@ export class Contender {
     const { waiter } = this;
     const want = present(waiter.wants[0], 'a waiter must want something');
     const [step] = job.job?.steps ?? [];
-    if (step !== undefined || job.job?.stopReason !== undefined) {
+    if (step !== undefined || job.job?.endingReason !== undefined) {
       const amount = step?.tuples?.length ?? 0;
       const changes = amount > 0 ? [this.#receipt({ ...want, amount })] : [];
       const claimedMs = this.#calls.nowMs;

@@ -46,6 +46,8 @@ export type CallId = number;
 const partitionNumbers = 256;
 /** Counters stay below this, so that ids and revisions fit into 52 bits. */
 export const countersMax: number = 2 ** 44 - 2 ** 37;
+/** Until its commit, a tuple that a transaction has added has an id above this counter, so that it is the newest. */
+export const addedCounter: number = countersMax - 2 ** 20;
 
 /** Returns an id or a revision that a partition assigns. The counter comes first, so that merges keep their order. */
 export function idIn(partition: PartitionId, counter: number): number {

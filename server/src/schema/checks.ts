@@ -165,6 +165,11 @@ export function checkDelta({ delta }: { readonly delta: Uint8Array }): void {
   if (canonicalValue(delta) !== delta) throw malformed('a delta is not a value in canonical form');
 }
 
+/** Checks the new value of a field like a delta. */
+export function checkFieldValue({ value }: { readonly value: Uint8Array }): void {
+  if (canonicalValue(value) !== value) throw malformed('a field is not a value in canonical form');
+}
+
 /** Checks that the address is valid, because this node will connect to it. */
 export function checkAddress({ address }: { readonly address: string }): void {
   if (address !== '' && !isNodeAddress(address)) {

@@ -67,22 +67,36 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   'claim-ended': [
     'CLAIM_LOST',
     () =>
-      'the claim has ended: it was already settled, its tuple was cancelled, it timed out, or its session ended',
+      'the claim has ended: it was already settled, its tuple was deleted, it timed out, or its session ended',
   ],
-  'job-stopped': [
-    'TUPLE_STOPPED',
-    () => 'the job was stopped or has missed its deadline, so its work must not go on',
+  'job-ending': [
+    'JOB_CANCELLED',
+    () => 'the job was cancelled or has missed its deadline, so its work must not go on',
   ],
   'other-key': [
     'ROUTE_CHANGES',
-    () => 'an increment cannot change the key of a tuple; take the old tuple and write the new one',
+    () => 'the key of a tuple cannot change; take the old tuple and write the new one',
   ],
   'open-key': [
     'REQUEST_INVALID',
     () =>
-      'the template of an increment needs plain values for the tag and its key (or its former key, while the tag is still split); to change any of several records, use transact with tx.read and tx.put',
+      'the template of an increment or an update needs plain values for the tag and its key (or its former key, while the tag is still split); to change any of several records, use transact with tx.read and tx.put',
   ],
-  'no-match': ['CONDITION_FAILED', () => 'no tuple matches the template of the increment'],
+  'no-match': ['CONDITION_FAILED', () => 'no tuple matches the template'],
+  'cancels-own': [
+    'REQUEST_INVALID',
+    () =>
+      'a transaction cannot cancel a job that it writes, or put one that it cancels; to change its fields, use update, and to replace it with a new job, cancel it and then write',
+  ],
+  'kept-ambiguous': [
+    'FIELD_MISMATCH',
+    (what) =>
+      `${what} lacks fields that a newer program has added, and the transaction removes several tuples that it could get them from; add these fields to the definition in this program`,
+  ],
+  'reserved-tag': [
+    'REQUEST_INVALID',
+    (tag) => `only the servers can change a tuple with the tag ${tag}`,
+  ],
   // Its values are for the router: see `mustWait`.
   'must-wait': ['MUST_WAIT', () => 'the increment must wait for its turn'],
   conflict: [

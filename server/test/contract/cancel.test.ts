@@ -77,9 +77,9 @@ test('a worker stops at once if its tuple is cancelled, and reports no failure [
   await space.cancel(job);
   await worker.close();
   t.like(reasons, [
-    { reason: 'TUPLE_CANCELLED', message: 'the order was withdrawn' },
-    { reason: 'TUPLE_CANCELLED', message: 'the tuple was cancelled' },
-    { reason: 'TUPLE_CANCELLED' },
+    { reason: 'TUPLE_DELETED', message: 'the order was withdrawn' },
+    { reason: 'TUPLE_DELETED', message: 'the tuple was cancelled' },
+    { reason: 'TUPLE_DELETED' },
   ]);
   t.true(reasons.every((reason) => reason instanceof TupletError));
   t.is(await space.count(undefined, all), 0);
@@ -107,7 +107,7 @@ test('the error of a lost claim says that the tuple was cancelled, and why [5.18
   const claim = await space.claim(job);
   await space.cancel(job, { reason: 'enough' });
   const error = await t.throwsAsync(claim.complete());
-  t.like(error, { reason: 'CLAIM_LOST', cause: { reason: 'TUPLE_CANCELLED', message: 'enough' } });
+  t.like(error, { reason: 'CLAIM_LOST', cause: { reason: 'TUPLE_DELETED', message: 'enough' } });
   t.regex(error?.message ?? '', /^complete: the tuple was cancelled: enough$/);
   t.like(claim.signal.reason, { message: 'enough' });
 });
@@ -139,7 +139,7 @@ test('without `claim`, Cancel leaves a claimed tuple to its worker [3.14]', asyn
   const reason = 'x'.repeat(600);
   const watching = bare.failure(methods.watchClaim, { space: jobs, claim: versionOf(claim) });
   t.true((await bare.call(methods.cancel, { space: jobs, tupleId, force: { reason } })).cancelled);
-  t.like(await watching, { reason: 'TUPLE_CANCELLED', message: 'x'.repeat(500) });
+  t.like(await watching, { reason: 'TUPLE_DELETED', message: 'x'.repeat(500) });
 });
 
 test('WatchClaim waits until a claim has ended [5.18]', async (t) => {
@@ -230,5 +230,5 @@ test('a worker notices the cancel of a job whose handler hangs without using its
   await space.cancel(job);
   while (!claim.isLost) await pause(20);
   hanging.abort();
-  t.like(claim.signal.reason, { reason: 'TUPLE_CANCELLED' });
+  t.like(claim.signal.reason, { reason: 'TUPLE_DELETED' });
 });

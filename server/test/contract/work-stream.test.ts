@@ -27,9 +27,9 @@ test('a job keeps its slot until the worker reports its end, also after a cancel
   const first = await worker.job();
   await space.cancel(['job', 0], { reason: 'not needed' });
   const why = await worker.first(({ interruptions }) => interruptions[0]?.why ?? undefined);
-  t.like(readStatus(why), { reason: 'TUPLE_CANCELLED', message: 'not needed' });
+  t.like(readStatus(why), { reason: 'TUPLE_DELETED', message: 'not needed' });
   t.is(await count(space, 'ready'), 2);
-  t.is(await worker.complete(first), 'TUPLE_CANCELLED');
+  t.is(await worker.complete(first), 'TUPLE_DELETED');
   t.deepEqual([await worker.job(), await worker.job()].map(numberOf), [1, 2]);
   t.is(await count(space, 'ready'), 1);
 });

@@ -157,7 +157,7 @@ export interface ShownTuple {
   /** The names of its finished steps. */
   readonly steps: readonly string[];
   /** Why it is ending. */
-  readonly stopReason: string | undefined;
+  readonly endingReason: string | undefined;
   /** What it waits for without a worker. */
   readonly wait: string | undefined;
 }

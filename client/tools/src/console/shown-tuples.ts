@@ -32,7 +32,7 @@ export async function shownTuples(
       worker: name,
       reasons: reasons.map((reason) => cut(reason, lengthMax)),
       steps: steps.map((step) => cut(step.name, lengthMax)),
-      stopReason: ending?.reason,
+      endingReason: ending?.reason,
       wait: wait && cut(waitText(wait), lengthMax),
     };
   });

@@ -12,6 +12,7 @@ import { decodeTuple, decodeValue, type Value } from '@tuplet/proto';
 import type { Definition } from '@tuplet/tools/definitions';
 import { togetherToJson, valueFromJson, valueToJson } from '@tuplet/tools/value-json';
 import { optionsOf } from '../../core/partition/grid/definition.ts';
+import { inputStep } from '../../core/partition/jobs/job.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { traceOf } from '../../edge/api/encode.ts';
 import type {
@@ -104,7 +105,7 @@ export function tupleLine(space: string, stored: Uint8Array, tuple: LoadedTuple)
 /** Adds the job to the line of its tuple. */
 export function withJob(line: string, job: SnapshotJob | undefined): string {
   if (job === undefined) return line;
-  const { crashes, reasons, failedAtMs, stop, trace } = job;
+  const { crashes, reasons, failedAtMs, ending, trace } = job;
   const begun = job.steps.filter(({ isOpen }) => isOpen).map(({ name }) => name);
   const steps = job.steps.filter(({ isOpen }) => !isOpen).map(stepToJson);
   return lineOf({
@@ -114,8 +115,8 @@ export function withJob(line: string, job: SnapshotJob | undefined): string {
     failedAt: timeOf(failedAtMs),
     steps: steps.length > 0 ? steps : undefined,
     begunSteps: begun.length > 0 ? begun : undefined,
-    stopReason: stop?.reason,
-    endingCause: stop?.cause,
+    endingReason: ending?.reason,
+    endingCause: ending?.cause,
     canEnd: job.canEnd,
     ...(job.restart && { replaced: true, state: 'delayed', delayEnd: timeOf(job.restart.dueMs) }),
     trace: trace && traceOf(trace),
@@ -154,7 +155,7 @@ export function newLine(space: string, tuple: NewTuple): string {
 
 /** Like `withJob`, for a tuple that a committed transaction changes now (semantics 15.5). */
 export function withEffect(line: string, job: SnapshotJob | undefined, effect: Effect): string {
-  const { kind, contents, completes, step } = effect;
+  const { kind, contents, completes, step, cancels } = effect;
   const startsOver = completes || kind === 'rewrite';
   const fresh = {
     state: undefined,
@@ -164,14 +165,26 @@ export function withEffect(line: string, job: SnapshotJob | undefined, effect: E
     deliveries: undefined,
   };
   const old = JSON.parse(startsOver ? line : withJob(line, job));
+  const steps = [...(old.steps ?? [])];
+  if (step && !startsOver) steps.push(stepToJson(step));
+  if (kind === 'debounce' && !startsOver && !steps.some(({ name }) => name === inputStep))
+    steps.push({ name: inputStep, tuples: [old.tuple] });
+  const keepsLease = (kind === 'increment' || kind === 'put') && contents?.leaseMs === undefined;
   return lineOf({
     ...old,
-    ...(startsOver ? fresh : kind === 'put' && { dead: undefined, failures: undefined }),
-    ...(kind === 'debounce' && { replaced: true }),
-    ...(step && !startsOver && { steps: [...(old.steps ?? []), stepToJson(step)] }),
+    ...(startsOver && fresh),
+    ...(cancels && {
+      endingReason: old.endingReason ?? cancels,
+      replaced: undefined,
+      state: undefined,
+      delayEnd: undefined,
+    }),
+    ...(kind === 'debounce' && !startsOver && { replaced: true, dead: undefined }),
+    ...(steps.length > 0 && { steps }),
     // A prepared tuple already has its fields.
     ...(contents && kind !== 'insert' && { tuple: fieldsOf(contents.bytes) }),
-    ...(contents && kind !== 'increment' && originOf(contents)),
+    ...(contents && originOf(contents)),
+    ...(keepsLease && { leaseEnd: old.leaseEnd }),
   });
 }
 
@@ -210,7 +223,8 @@ export function parseLine(text: string): ExportLine {
     return { kind: 'definition', space, definition: parseDefinition(definition) };
   if (tuple === undefined) return { kind: 'space', space, settings: parseSettings(others) };
   if (!Array.isArray(tuple)) throw new TypeError('tuple must be a list');
-  const { state, dead, deliveries, failures, crashes, reasons, steps, stopReason, trace } = others;
+  const { state, dead, deliveries, failures, crashes, reasons, steps, endingReason, trace } =
+    others;
   const timeIn = (name: string): Timestamp | undefined => parseTime(name, others[name]);
   const original: Original = {
     id: others.id,
@@ -228,7 +242,7 @@ export function parseLine(text: string): ExportLine {
       begunSteps: others.begunSteps,
       canEnd: others.canEnd,
       replaced: others.replaced,
-      ending: stopReason && { cause: others.endingCause ?? 'stopped', reason: stopReason },
+      ending: endingReason && { cause: others.endingCause ?? 'cancelled', reason: endingReason },
     },
     trace,
   };

@@ -229,7 +229,9 @@ async function importDefinition(
     );
 }
 
-function hasExpired({ original: { leaseEnd } }: Copy): boolean {
+/** Semantics 5.22: a job that may need cleanup outlasts its lease. */
+function hasExpired({ original: { leaseEnd, job } }: Copy): boolean {
+  if (job?.canEnd || job?.steps?.length || job?.begunSteps?.length) return false;
   return leaseEnd !== undefined && leaseEnd.toMilliseconds() <= Date.now();
 }
 

@@ -58,8 +58,9 @@ export class Mutations {
         return;
       }
       case 'cancel': {
-        const stop = change.stop && budgets.fittingReason(change.space, change.stop);
-        this.#changes.log(sent, { ...change, stop, operation: sent.message.operation });
+        const { space, reason: given, deletes } = change;
+        const reason = deletes ? given : budgets.fittingReason(space, given);
+        this.#changes.log(sent, { ...change, reason, operation: sent.message.operation });
         return;
       }
       case 'renew':

@@ -32,15 +32,15 @@ import { rejected } from '../../schema/rejections.ts';
 import { callWork } from './entry-work.ts';
 import { applyDefine } from './grid/define.ts';
 import { writeBlocker } from './grid/key-checks.ts';
-import { cancelOrStop, changeJobs } from './jobs/cancel.ts';
+import { cancelOrDelete, changeJobs } from './jobs/cancel.ts';
 import { handedTuple } from './jobs/described.ts';
 import { resolve } from './jobs/effects.ts';
 import {
   admitsTake,
   buryJobs,
-  cancelJob,
   claimJob,
   confirmTake,
+  deleteTuple,
   endSession,
   giveBack,
   handleTimeout,
@@ -298,7 +298,7 @@ function applyCancel(state: PartitionParts, command: CancelCommand): Outcome {
   const early = begin(state, command.operation) ?? lockedBy(state, command.space, [command.tuple]);
   if (early !== undefined) return early;
   const identity = identityIfHere(state, command, [command]);
-  return finish(state, identity, { kind: 'cancelled', found: cancelOrStop(state, command) });
+  return finish(state, identity, { kind: 'cancelled', found: cancelOrDelete(state, command) });
 }
 
 /** Renews the lease of a tuple in any state. An expired lease cannot be renewed. */
@@ -396,7 +396,7 @@ function applyDropSpace(state: PartitionParts, command: DropSpaceCommand): Outco
   const [batch = []] = batches(limits, droppedRows(state, command.space), (row) =>
     jobWork(state, row),
   );
-  for (const row of batch) cancelJob(state, row, undefined);
+  for (const row of batch) deleteTuple(state, row, undefined);
   // No stream reads the events of the space any more, and snapshots must not keep its data.
   if (droppedRows(state, command.space).next().done === true) state.eventLog.blank(command.space);
   state.eventLog.forgetCounts(command.space);

@@ -19,6 +19,7 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { GridParts } from './grid/definitions.ts';
 import { encodeKey } from './grid/key-checks.ts';
+import { bytesOfUpdate } from './grid/update.ts';
 import { jobsWork, jobWork } from './jobs/job-work.ts';
 import { bytesOfWait, isStepCheck, stepOfWait } from './jobs/steps.ts';
 import { templateOf } from './jobs/wait-table.ts';
@@ -103,11 +104,13 @@ export function partWork(
   state: GridParts,
   { space, changes, checks }: Omit<Part, 'locked'>,
 ): number {
-  // An increment copies a tuple, which can be as large as any that an earlier change has passed.
+  // An increment or an update copies a tuple, which can be as large as earlier changes have made it.
   let largest = 0;
   const changed = sum(state, changes, (change) => {
-    if ('tuple' in change.action) largest = Math.max(largest, change.action.tuple.bytes.length);
-    return changeWork(state, space, change) + (change.action.kind === 'increment' ? largest : 0);
+    const { action } = change;
+    if ('tuple' in action) largest = Math.max(largest, action.tuple.bytes.length);
+    if (action.kind === 'update') largest += bytesOfUpdate(action);
+    return changeWork(state, space, change) + ('template' in action ? largest : 0);
   });
   if (checks === undefined) return changed;
   return (
@@ -129,7 +132,10 @@ function changeWork(state: GridParts, space: SpaceId, { action, target }: PartCh
     case 'delete':
       return keyWork(state, space, action.key);
     case 'increment':
+    case 'update':
       return action.template.alternatives.length * targetWork;
+    case 'cancel':
+      return jobsWork(state, [action.job]);
     case 'take':
       return targetWork;
     case 'claim':

@@ -126,6 +126,7 @@ function isWanted(
   } = state;
   if (!states.includes(rows.state(row)) || (failed && rows.failures(row) === 0)) return false;
   // A stream with events reports the end of the lease, but others must not return the tuple (4.25).
-  if (!follows && rows.leaseEndMs(row) <= state.timestampMs) return false;
+  if (!follows && rows.leaseEndMs(row) <= state.timestampMs && !rows.outlastsLease(row))
+    return false;
   return template === undefined || state.tuples.matches(row, template);
 }

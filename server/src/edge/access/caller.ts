@@ -38,6 +38,8 @@ const needsOfChange: Readonly<Record<RequestedChange['kind'], Bits>> = {
   write: writes,
   put: writes | takes,
   increment: writes | takes,
+  update: writes | takes,
+  cancel: takes,
   delete: takes,
   take: takes,
   claim: takes,

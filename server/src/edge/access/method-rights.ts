@@ -43,7 +43,7 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   write: ['write'],
   // Quotas do not apply to imports.
   importTuples: 'admin',
-  // New tuples need `write`, removals and claims need `take`, and `put` and `increment` need both.
+  // New tuples need `write`, removals, cancels and claims need `take`, and other changes need both.
   // Checks need `read` or `take`.
   commit: 'any',
   // A short lease removes a tuple, and ids can be guessed.

@@ -12,7 +12,12 @@ import type * as contract from '@tuplet/proto/contract';
 import type { LogIndex, Sequence, SessionId, TupleId } from '../../base/ids.ts';
 import { requestIdBytesMax, resultsMax } from '../../base/limits.ts';
 import { digestOf, storedRequestId } from '../../node/router/digest.ts';
-import type { Identity, RequestedTuple, SpaceRef } from '../../node/router/request.ts';
+import {
+  type Identity,
+  type RequestedTuple,
+  type SpaceRef,
+  shortened,
+} from '../../node/router/request.ts';
 import { toByteString } from '../../schema/fields.ts';
 import type { ClaimKey, Step, StepWait } from '../../schema/gen/log.ts';
 import { checkCount, checkLength, checkSize, durationMs, reject } from './rejected.ts';
@@ -147,4 +152,9 @@ export function positive<Id extends LogIndex | Sequence | SessionId | TupleId>(
 export function required(bytes: Uint8Array | null, field: string): Uint8Array {
   if (bytes === null) reject('REQUEST_INVALID', field, 'missing');
   return bytes;
+}
+
+/** A reason that the caller has left out gets a default text. */
+export function cancelReasonOf(reason: string, deletes = false): string {
+  return shortened(reason) || (deletes ? 'the tuple was deleted' : 'the job was cancelled');
 }

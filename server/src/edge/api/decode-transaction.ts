@@ -1,5 +1,6 @@
 /** Checks and converts the transactions in commits, reads and completions. Throws RejectedError. */
 
+import { limits } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import type { TupleState } from '@tuplet/proto/contract';
 import { resultsMax } from '../../base/limits.ts';
@@ -10,12 +11,21 @@ import type {
   RequestedTransaction,
   SpaceRef,
 } from '../../node/router/request.ts';
+import type { FieldValue } from '../../schema/gen/log.ts';
 import { decodeChecks, decodePlace, readsMax, transactionTemplateBytesMax } from './check-codec.ts';
-import { claimKeyOf, required, stepOf, traceOf, tupleOf } from './decode-fields.ts';
+import {
+  cancelReasonOf,
+  claimKeyOf,
+  positive,
+  required,
+  stepOf,
+  traceOf,
+  tupleOf,
+} from './decode-fields.ts';
 import { checkSize, durationMs, reject } from './rejected.ts';
 
-/** Maximum size of the templates of all increments in a transaction, in bytes. One turn compiles them all. */
-const incrementTemplatesBytesMax = 1_024 * 1_024;
+/** Maximum size of the templates of all increments and updates in a transaction, in bytes. One turn compiles them all. */
+const guardsBytesMax = 1_024 * 1_024;
 
 /** Calls `identify` only for a valid request, because a digest can compile its templates. */
 export function commitOf(
@@ -51,13 +61,14 @@ export function transactionOf({
   checks,
   place,
   trace,
+  longestRun,
 }: contract.Transaction): RequestedTransaction {
   checkSize('transaction.changes', changes.length, [0, resultsMax + 1], 'changes');
   const shared = traceOf(trace, 'transaction.');
   let [templateBytes, takenReads] = [0, 0];
   const decoded = changes.map((each, position) => {
     const change = changeOf(each, `transaction.changes[${position}]`, shared);
-    if (change.kind === 'increment') templateBytes += change.template.length;
+    if ('template' in change) templateBytes += change.template.length;
     if (change.kind === 'take') takenReads += change.reads.length;
     checkSize('transaction.changes', takenReads, [0, readsMax], 'reads of partitions in its takes');
     return change;
@@ -65,8 +76,8 @@ export function transactionOf({
   checkSize(
     'transaction.changes',
     templateBytes,
-    [0, incrementTemplatesBytesMax],
-    'bytes in the templates of its increments',
+    [0, guardsBytesMax],
+    'bytes in the templates of its increments and updates',
   );
   return {
     age: id || undefined,
@@ -74,6 +85,10 @@ export function transactionOf({
     changes: decoded,
     reads: decodeChecks(checks, 'transaction.checks'),
     place: decodePlace(place, 'transaction.place'),
+    lastAttemptMs:
+      longestRun === null || conflicts === 0
+        ? undefined
+        : Math.min(durationMs(longestRun, 'transaction.longest_run', 0), 2 ** 31),
   };
 }
 
@@ -86,7 +101,7 @@ function changeOf(
     reject(
       'REQUEST_INVALID',
       path,
-      'missing; set one of write, put, delete, increment, take, complete and save_step',
+      'missing; set one of write, put, update, increment, delete, take, cancel, complete and save_step',
     );
   const at = `${path}.${change.kind === 'saveStep' ? 'save_step' : change.kind}`;
   switch (change.kind) {
@@ -126,6 +141,22 @@ function changeOf(
         willWait: willWait || undefined,
       };
     }
+    case 'update': {
+      const { template, fields } = change.value;
+      return {
+        kind: 'update',
+        template: required(template, `${at}.template`),
+        fields: fieldValuesOf(fields, `${at}.fields`),
+      };
+    }
+    case 'cancel': {
+      const { tupleId, reason } = change.value;
+      return {
+        kind: 'cancel',
+        job: positive(tupleId, `${at}.tuple_id`),
+        reason: cancelReasonOf(reason),
+      };
+    }
     case 'take': {
       const reads = decodeChecks([change.value], at).filter(({ taken }) => taken > 0);
       if (reads.length === 0)
@@ -150,6 +181,19 @@ function changeOf(
   }
 }
 
+function fieldValuesOf(fields: readonly contract.FieldValue[], path: string): FieldValue[] {
+  checkSize(path, fields.length, [1, limits.arityMax - 1], 'fields');
+  return fields.map(({ fieldIndex: field, value }, at) => {
+    if (field >= limits.arityMax || fields.findIndex((each) => each.fieldIndex === field) < at)
+      reject(
+        'REQUEST_INVALID',
+        `${path}[${at}].field_index`,
+        `must be below ${limits.arityMax} and differ from the others, got ${field}`,
+      );
+    return { field, value: required(value, `${path}[${at}].value`) };
+  });
+}
+
 /** The transaction of a search, if it has one. Such a search finds the tuples in all states. */
 export function searchingTransaction(message: {
   readonly transaction: contract.Transaction | null;
@@ -165,5 +209,5 @@ export function searchingTransaction(message: {
     [0, transactionTemplateBytesMax],
     'bytes',
   );
-  return transactionOf({ ...transaction, checks: [] });
+  return transactionOf(transaction);
 }

@@ -50,6 +50,7 @@ import type { JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { describeRejection } from '../../schema/rejections.ts';
 import { decodeChecks, decodePlace } from './check-codec.ts';
 import {
+  cancelReasonOf,
   checkedWaitCount,
   claimKeyOf,
   operationOf,
@@ -181,9 +182,7 @@ function listWaitQueuesOf(message: contract.ListWaitQueuesRequest, space: SpaceR
 function getOf(message: contract.GetRequest, space: SpaceRef): Request {
   const { tag, keys } = message;
   checkLength('keys', keys.length, [1, manyMax], 'keys');
-  const transaction = message.transaction
-    ? transactionOf({ ...message.transaction, checks: [] })
-    : undefined;
+  const transaction = message.transaction ? transactionOf(message.transaction) : undefined;
   return { kind: 'get', space, tag: required(tag, 'tag'), keys, transaction };
 }
 
@@ -218,19 +217,17 @@ function aggregateOf(message: contract.AggregateRequest, space: SpaceRef): Reque
 }
 
 function cancelOf(
-  { tupleId, force, stop }: contract.CancelRequest,
+  { tupleId, reason, delete: deletes }: contract.CancelRequest,
   space: SpaceRef,
   operation: Identity | undefined,
 ): Request {
-  if (force !== null && stop !== null)
-    reject('REQUEST_INVALID', 'stop', 'must not be set with `force`: a stopped tuple stays');
   return {
     kind: 'cancel',
     space,
     operation,
     tuple: positive(tupleId, 'tuple_id'),
-    ...(force !== null && { reason: shortened(force.reason) || 'the tuple was cancelled' }),
-    ...(stop !== null && { stop: stopReasonOf(stop) }),
+    reason: cancelReasonOf(reason, deletes),
+    deletes,
   };
 }
 
@@ -302,18 +299,17 @@ function readerNameOf(name: string): string {
 
 function jobChangeOf(change: contract.ChangeJobsRequest['change']): JobChange {
   if (change === null)
-    reject('REQUEST_INVALID', 'change', 'missing; set one of cancel, stop and retry');
-  if (change.kind === 'cancel') return { kind: 'cancel', reason: shortened(change.value.reason) };
-  if (change.kind === 'stop') return { kind: 'stop', reason: stopReasonOf(change.value) };
+    reject('REQUEST_INVALID', 'change', 'missing; set one of cancel, delete and retry');
+  if (change.kind !== 'retry')
+    return {
+      kind: change.kind,
+      reason: cancelReasonOf(change.value.reason, change.kind === 'delete'),
+    };
   const { retryIn } = change.value;
   return {
     kind: 'retry',
     retryMs: retryIn === null ? 0 : durationMs(retryIn, 'retry.retry_in', 0),
   };
-}
-
-function stopReasonOf({ reason }: { readonly reason: string }): string {
-  return shortened(reason) || 'the job was stopped';
 }
 
 function readOf(message: contract.ReadRequest, space: SpaceRef): Request {
@@ -442,7 +438,7 @@ function copyOf(stored: contract.StoredTuple, field: string): RequestedTuple {
     reasons: job?.reasons.slice(-reasonsMax).map(shortened) ?? [],
     failedAtMs: instantMs(job?.failedAt ?? null, `${field}.job.failed_at`),
     steps,
-    stop: job?.ending ? stopReasonOf(job.ending) : undefined,
+    endingReason: job?.ending ? cancelReasonOf(job.ending.reason) : undefined,
     isReplaced: job?.replaced || undefined,
     cause: causeOf.get(job?.ending?.cause),
     canEnd: job?.canEnd || undefined,
@@ -451,7 +447,8 @@ function copyOf(stored: contract.StoredTuple, field: string): RequestedTuple {
 }
 
 const causeOf: ReadonlyMap<EndingCause | undefined, Original['cause']> = new Map([
-  [EndingCause.STOPPED, 'stopped'],
+  [EndingCause.CANCELLED, 'cancelled'],
+  [EndingCause.EXPIRED, 'expired'],
   [EndingCause.FAILED, 'failed'],
   [EndingCause.LATE, 'late'],
 ]);

@@ -80,7 +80,7 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
     case 'cancel':
       return { kind, value: { cancelled: only(answer, 'removed').found } };
     case 'settle':
-      return { kind, value: { stopped: Boolean(only(answer, 'settled').stopped?.length) } };
+      return { kind, value: { ending: Boolean(only(answer, 'settled').stopped?.length) } };
     case 'watchClaim':
       only(answer, 'claimed');
       return { kind, value: {} };
@@ -223,14 +223,15 @@ const stateNumbers: Readonly<Record<StoredTuple['state'], TupleState>> = {
 };
 
 const causeNumbers = {
-  stopped: EndingCause.STOPPED,
+  cancelled: EndingCause.CANCELLED,
+  expired: EndingCause.EXPIRED,
   failed: EndingCause.FAILED,
   late: EndingCause.LATE,
 } as const;
 
 function jobOf(job: JobInfo, { id, writtenAtMs: sinceMs }: StoredTuple): contract.JobInit {
   const { session, claimedAtMs, dueMs, reasons, failedAtMs, crashes, steps, batchMax } = job;
-  const { stopReason: reason, cause = 'stopped', wait } = job;
+  const { endingReason: reason, cause = 'cancelled', wait } = job;
   const { need, kept, priority } = wait ?? {};
   const hasTurn = wait?.isWoken === true && wait.name === '';
   return {

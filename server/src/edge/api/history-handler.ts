@@ -59,7 +59,7 @@ const outcomeNumbers: Readonly<Record<JobOutcome, contract.JobOutcome>> = {
   completed: contract.JobOutcome.COMPLETED,
   taken: contract.JobOutcome.TAKEN,
   failed: contract.JobOutcome.FAILED,
-  stopped: contract.JobOutcome.STOPPED,
+  deleted: contract.JobOutcome.DELETED,
   dead: contract.JobOutcome.DEAD,
   cancelled: contract.JobOutcome.CANCELLED,
   expired: contract.JobOutcome.EXPIRED,

@@ -364,7 +364,7 @@ function eventOf({ event, partition, last, listed }: NotifyEvent): contract.Even
     at: instant(event.timestampMs),
     reason: event.reason,
     outcome:
-      event.outcome && (event.outcome === 'stopped' ? JobOutcome.STOPPED : JobOutcome.FAILED),
+      event.outcome && (event.outcome === 'cancelled' ? JobOutcome.CANCELLED : JobOutcome.FAILED),
   };
 }
 
@@ -388,6 +388,7 @@ const kindTo: { readonly [kind in NotifyKind]: EventKind } = {
   replaced: EventKind.REPLACED,
   expired: EventKind.EXPIRED,
   cancelled: EventKind.CANCELLED,
+  deleted: EventKind.DELETED,
   claimed: EventKind.CLAIMED,
   completed: EventKind.COMPLETED,
   failed: EventKind.FAILED,

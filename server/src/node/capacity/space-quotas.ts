@@ -310,8 +310,8 @@ function growthOf(command: Command): Growth | undefined {
   const tuples = changes.flatMap(({ action }) => ('tuple' in action ? action.tuple : []));
   if (tuples[0]?.original !== undefined) return undefined;
   const added = tuples.slice(locked.length);
-  const increments = changes.filter(({ action }) => action.kind === 'increment');
-  return { tuples: added.length, bytes: sizeOf(added), writes: tuples.length + increments.length };
+  const guarded = changes.filter(({ action }) => 'template' in action);
+  return { tuples: added.length, bytes: sizeOf(added), writes: tuples.length + guarded.length };
 }
 
 /** The space in which a command writes tuples. */

@@ -14,6 +14,7 @@ import type {
   TimestampMs,
   TupleId,
 } from '../../base/ids.ts';
+import { bytesOfUpdate } from '../../core/partition/grid/update.ts';
 import { bytesOfNeeds } from '../../core/partition/jobs/wait-table.ts';
 import type {
   DefinitionsAnswer,
@@ -32,9 +33,11 @@ import type {
   Supply,
 } from '../../schema/gen/coordination.ts';
 import type {
+  CancelAction,
   ClaimAction,
   ClaimOptions,
   Definition,
+  FieldValue,
   JobChange,
   Original,
   Place,
@@ -91,7 +94,7 @@ export interface WriteRequest {
   readonly tuples: readonly RequestedTuple[];
 }
 
-/** See tuplet.v1.Change. Tags, keys and deltas are encoded `Value` messages. */
+/** See tuplet.v1.Change. Tags, keys, values and deltas are encoded `Value` messages. */
 export type RequestedChange =
   | { readonly kind: 'write'; readonly tuple: RequestedTuple }
   | (Omit<PutAction, 'tuple'> & { readonly tuple: RequestedTuple })
@@ -103,6 +106,12 @@ export type RequestedChange =
       readonly delta: Uint8Array;
       readonly willWait?: boolean | undefined;
     }
+  | {
+      readonly kind: 'update';
+      readonly template: Uint8Array;
+      readonly fields: readonly FieldValue[];
+    }
+  | CancelAction
   | { readonly kind: 'take'; readonly reads: readonly ReadId[] }
   | Omit<ClaimAction, 'holders'>;
 
@@ -118,7 +127,7 @@ export interface RequestedTransaction {
   readonly place?: Place | undefined;
   /** Set if the router runs it itself: the call that it serves. */
   readonly procedure?: CallId;
-  /** For the router's own reads after a conflict: how long the last attempt took, in ms. */
+  /** After a conflict: how long an earlier attempt took, in ms. */
   readonly lastAttemptMs?: number | undefined;
   /** See Reading. */
   readonly handsOver?: true;
@@ -265,12 +274,11 @@ export interface CancelRequest {
   readonly space: SpaceRef;
   readonly operation: Identity | undefined;
   readonly tuple: TupleId;
-  /** Set to remove the tuple even if a worker has claimed it. The worker gets this reason. */
-  readonly reason?: string | undefined;
-  /** Set to stop the job for this reason, instead of removing the tuple. */
-  readonly stop?: string | undefined;
+  readonly reason: string;
+  /** True to remove the tuple at once, instead of cancelling its job. */
+  readonly deletes: boolean;
 }
-/** Cancels, stops or retries all matching jobs. */
+/** Cancels, deletes or retries all matching jobs. */
 export interface ChangeJobsRequest {
   readonly kind: 'change-jobs';
   readonly space: SpaceRef;
@@ -540,6 +548,10 @@ function changeBytes(change: RequestedChange): number {
       return change.tag.length + change.key.length;
     case 'increment':
       return change.template.length + change.delta.length;
+    case 'update':
+      return change.template.length + bytesOfUpdate(change);
+    case 'cancel':
+      return idBytes + change.reason.length;
     case 'take':
       return change.reads.length * idBytes;
     case 'claim':
@@ -549,7 +561,7 @@ function changeBytes(change: RequestedChange): number {
   }
 }
 
-/** Maximum length of the reason for a failure, stop or cancellation. Longer ones are cut. */
+/** Maximum length of the reason for a failure, cancellation or deletion. Longer ones are cut. */
 const reasonCharactersMax = 500;
 
 /** Cuts a reason without splitting its last character. */

@@ -219,7 +219,7 @@ function claimName({ tuple, revision }: ClaimKey): string {
 }
 
 function isLost({ interruption }: AssignedJob): boolean {
-  return interruption !== undefined && interruption.reason !== 'TUPLE_STOPPED';
+  return interruption !== undefined && interruption.reason !== 'JOB_CANCELLED';
 }
 
 /** Why a job should end, if the answer of its watch says so. */
@@ -227,6 +227,6 @@ export function interruptionIn(answer: Answer): Failure | undefined {
   if (!isFailure(answer)) return undefined;
   const { reason, message } = answer;
   if (reason === 'SPACE_NOT_FOUND') return { reason: 'CLAIM_LOST', message };
-  const isEnd = reason === 'CLAIM_LOST' || reason === 'TUPLE_CANCELLED';
-  return isEnd || reason === 'TUPLE_STOPPED' ? answer : undefined;
+  const isEnd = reason === 'CLAIM_LOST' || reason === 'TUPLE_DELETED';
+  return isEnd || reason === 'JOB_CANCELLED' ? answer : undefined;
 }

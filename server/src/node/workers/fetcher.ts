@@ -287,7 +287,7 @@ export class Fetcher {
     }
     this.#host.release(jobs.splice(count));
     for (const job of jobs) batch.add(detached(job));
-    const isEnding = jobs.some(({ stored }) => stored.job?.stopReason !== undefined);
+    const isEnding = jobs.some(({ stored }) => stored.job?.endingReason !== undefined);
     // If a take is still open, these jobs come from a late one, and nothing would end their wait.
     const canGrow = this.#takes.size === 0 && this.#host.free() > 0;
     if (batch.size >= this.#batchSize || isEnding || !canGrow) this.#assignBatch();

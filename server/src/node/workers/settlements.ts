@@ -49,7 +49,7 @@ const extendEveryMs = 1_000;
 /** Each of these extensions outlasts an outage of this many ms. The end of the pause takes them back. */
 const outageMsMax = 600_000;
 
-const jobStopped: Failure = { reason: 'TUPLE_STOPPED', message: 'the job was stopped' };
+const jobStopped: Failure = { reason: 'JOB_CANCELLED', message: 'the job was cancelled' };
 
 /** A report on its way to a partition. */
 interface Settlement {
@@ -248,7 +248,7 @@ export class Settlements {
     const { report, job } = settlement;
     const { outcome } = report.item;
     const fits = (why: Failure | undefined): why is Failure =>
-      why?.reason === (isStopped ? 'TUPLE_STOPPED' : 'TUPLE_CANCELLED');
+      why?.reason === (isStopped ? 'JOB_CANCELLED' : 'TUPLE_DELETED');
     const explained = (known: Failure | undefined): void => {
       const fallback = isStopped ? jobStopped : claimLost;
       const why = fits(known) ? known : fallback;
@@ -310,7 +310,7 @@ export function rejectedEnd(
   // A retry would only repeat the work, and get the same results.
   const isFinal = errorRow(reason).code === 'INVALID_ARGUMENT';
   const text = isFinal && field ? `${field}: ${message}` : message;
-  const isStopped = reason === 'TUPLE_STOPPED' && field === fieldOf(0);
+  const isStopped = reason === 'JOB_CANCELLED' && field === fieldOf(0);
   const outcome: SettleItem['outcome'] =
     isStopped || fullReasons.has(reason)
       ? { kind: 'release', retryMs: isStopped ? 0 : fullDelayMs }

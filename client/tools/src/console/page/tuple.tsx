@@ -246,9 +246,9 @@ function Facts({ tuple }: { readonly tuple: ShownTuple }): JSX.Element {
           <bdi>{tuple.wait}</bdi>
         </Fact>
       )}
-      {tuple.stopReason !== undefined && (
+      {tuple.endingReason !== undefined && (
         <Fact name="Stopped">
-          <bdi>{tuple.stopReason || 'without a reason'}</bdi>
+          <bdi>{tuple.endingReason || 'without a reason'}</bdi>
         </Fact>
       )}
       {tuple.steps.length > 0 && (

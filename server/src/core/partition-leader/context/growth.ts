@@ -58,11 +58,11 @@ export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Gro
 export function growthOfParts({ space, parts, isBatch }: CommitChange): Growth {
   const actions = parts.flatMap(({ changes }) => changes.map(({ action }) => action));
   const tuples = actions.flatMap((action) => ('tuple' in action ? action.tuple : []));
-  const increments = actions.filter(({ kind }) => kind === 'increment');
+  const guarded = actions.filter((action) => 'template' in action);
   return {
     ...growthOfWrites(space, isBatch ? tuples : []),
     addedBytes: 0,
-    writes: tuples.length + increments.length,
+    writes: tuples.length + guarded.length,
     isWork: actions.some(({ kind }) => kind === 'claim'),
   };
 }

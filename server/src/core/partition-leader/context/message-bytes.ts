@@ -6,6 +6,7 @@ import { noSpace, type SpaceId } from '../../../base/ids.ts';
 import { listedBytesMax } from '../../../base/limits.ts';
 import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { PartChange, SettledClaim } from '../../../schema/gen/log.ts';
+import { bytesOfUpdate } from '../../partition/grid/update.ts';
 import { bytesOfNeeds } from '../../partition/jobs/wait-table.ts';
 
 /** Fixed overhead of a message, in bytes. */
@@ -19,9 +20,7 @@ const continuationBytes = 2_048;
 /** The memory that a message holds while it waits at a leader. */
 export function chargeOf(message: ToLeader, use: CallUse = 'requests'): Charge {
   const changes = changesOf(message);
-  const templates = changes.flatMap(({ action }) =>
-    action.kind === 'increment' ? action.template : [],
-  );
+  const templates = changes.flatMap(({ action }) => ('template' in action ? action.template : []));
   const { space, template } = subjectOf(message);
   if (template !== undefined) templates.push(template);
   const items = changes.length + itemsOf(message);
@@ -109,6 +108,9 @@ function partBytes(changes: readonly PartChange[] = []): number {
     if ('tuple' in action) bytes += action.tuple.bytes.length;
     else if (action.kind === 'delete') bytes += action.key.length;
     else if (action.kind === 'increment') bytes += templateBytes(action.template);
+    else if (action.kind === 'update')
+      bytes += templateBytes(action.template) + bytesOfUpdate(action);
+    else if (action.kind === 'cancel') bytes += overheadBytes + 3 * action.reason.length;
     else if (action.kind === 'claim') bytes += overheadBytes + (action.step?.result?.length ?? 0);
   }
   return bytes;

@@ -19,8 +19,8 @@ interface Watch {
 
 /** Memory of a watch, in bytes. */
 const watchBytes = 1_024;
-/** A leader remembers the reasons of cancelled tuples in this many bytes: about 6,000 short ones. */
-const cancelledBytesMax = 1_048_576;
+/** A leader remembers the reasons of deleted tuples in this many bytes: about 6,000 short ones. */
+const deletedBytesMax = 1_048_576;
 
 /**
  * Tells workers that their claims have ended, or that their jobs are ending (semantics 5.18). A worker
@@ -31,11 +31,11 @@ export class ClaimWatches implements RowObserver {
   readonly #context: LeaderContext;
   /** The waiting requests, by claimed tuple, and then by router and call. */
   readonly #watches = new Map<TupleId, Map<string, Watch>>();
-  /** The keys of `#cancelled`, the oldest first. */
+  /** The keys of `#deleted`, the oldest first. */
   readonly #order = new Fifo<TupleId>();
-  /** Why tuples were cancelled. A watch can arrive after the cancel. */
-  readonly #cancelled = new Map<TupleId, { readonly space: SpaceId; readonly reason: string }>();
-  #cancelledBytes = 0;
+  /** Why tuples were deleted. A watch can arrive later. */
+  readonly #deleted = new Map<TupleId, { readonly space: SpaceId; readonly reason: string }>();
+  #deletedBytes = 0;
   /** The deadlines of watched jobs, by the partition's clock. */
   readonly #deadlines = new DeadlineHeap<TupleId>();
   /** Watched tuples that have changed in this turn. */
@@ -86,28 +86,29 @@ export class ClaimWatches implements RowObserver {
     this.changed(row);
   }
 
-  /** Call it when an entry was applied. A stop changes no row, and a removed row has no reason. */
-  applied(command: Command, outcome: Outcome): void {
-    if (command.kind === 'cancel' && hasCancelled(outcome))
-      this.#ended(command.tuple, command.space, command.reason);
-    if (command.kind !== 'change-jobs' || outcome.kind !== 'changed') return;
-    const { change, selection } = command;
-    const reason =
-      change.kind === 'cancel' ? change.reason || 'the tuple was cancelled' : undefined;
-    for (const tuple of outcome.tuples) this.#ended(tuple, selection.space, reason);
+  interrupted(row: Row): void {
+    this.changed(row);
   }
 
-  /** Without a reason, the tuple was not removed during a claim. */
-  #ended(tuple: TupleId, space: SpaceId, reason: string | undefined): void {
-    if (this.#watches.has(tuple)) this.#changed.add(tuple);
-    if (reason === undefined || this.#cancelled.has(tuple)) return;
-    this.#cancelled.set(tuple, { space, reason });
+  /** Call it when an entry was applied. A removed row has no reason. */
+  applied(command: Command, outcome: Outcome): void {
+    if (command.kind === 'cancel' && command.deletes && hasFound(outcome))
+      this.#remember(command.tuple, command.space, command.reason);
+    if (command.kind !== 'change-jobs' || outcome.kind !== 'changed') return;
+    const { change, selection } = command;
+    if (change.kind === 'delete')
+      for (const tuple of outcome.tuples) this.#remember(tuple, selection.space, change.reason);
+  }
+
+  #remember(tuple: TupleId, space: SpaceId, reason: string): void {
+    if (this.#deleted.has(tuple)) return;
+    this.#deleted.set(tuple, { space, reason });
     this.#order.push(tuple);
-    this.#cancelledBytes += reasonBytes(reason);
-    while (this.#cancelledBytes > cancelledBytesMax) {
+    this.#deletedBytes += reasonBytes(reason);
+    while (this.#deletedBytes > deletedBytesMax) {
       const oldest = this.#order.shift() as TupleId;
-      this.#cancelledBytes -= reasonBytes(this.#cancelled.get(oldest)?.reason ?? '');
-      this.#cancelled.delete(oldest);
+      this.#deletedBytes -= reasonBytes(this.#deleted.get(oldest)?.reason ?? '');
+      this.#deleted.delete(oldest);
     }
   }
 
@@ -157,31 +158,31 @@ export class ClaimWatches implements RowObserver {
   }
 
   #hasNews(message: WatchClaim): boolean {
-    return !this.#exists(message) || this.#stopReason(message) !== undefined;
+    return !this.#exists(message) || this.#interruption(message) !== undefined;
   }
 
-  #stopReason({ tuple }: WatchClaim): string | undefined {
+  #interruption({ tuple }: WatchClaim): string | undefined {
     const { state, ports } = this.#context;
     return interruption(state, state.tuples.rowOf(tuple), ports.timestampMs());
   }
 
   #answer({ from, message }: Watch): void {
     const { call, tuple } = message;
-    const cancelled = this.#cancelled.get(tuple);
+    const deleted = this.#deleted.get(tuple);
     if (this.#exists(message)) {
-      const text = this.#stopReason(message);
+      const text = this.#interruption(message);
       if (text === undefined) this.#context.answer(from, call, { kind: 'done' });
       else
         this.#context.answer(from, call, {
           kind: 'rejected',
-          reason: 'TUPLE_STOPPED',
+          reason: 'JOB_CANCELLED',
           message: text,
         });
-    } else if (cancelled?.space === message.space)
+    } else if (deleted?.space === message.space)
       this.#context.answer(from, call, {
         kind: 'rejected',
-        reason: 'TUPLE_CANCELLED',
-        message: cancelled.reason,
+        reason: 'TUPLE_DELETED',
+        message: deleted.reason,
       });
     else {
       const why = { reason: 'CLAIM_LOST', message: 'the claim has ended' } as const;
@@ -207,6 +208,6 @@ function reasonBytes(reason: string): number {
   return 128 + 2 * reason.length;
 }
 
-function hasCancelled(outcome: Outcome): boolean {
+function hasFound(outcome: Outcome): boolean {
   return outcome.kind === 'result' && outcome.result.kind === 'cancelled' && outcome.result.found;
 }

@@ -191,7 +191,7 @@ export class Sweeps implements RowObserver {
     const { state, limits, budgets } = this.#context;
     const { selection, change: wanted } = sweep.message;
     const change =
-      wanted.kind === 'stop'
+      wanted.kind === 'cancel'
         ? { ...wanted, reason: budgets.fittingReason(selection.space, wanted.reason) }
         : wanted;
     const next = ids.slice(-limits.batchTuplesMax).reverse();

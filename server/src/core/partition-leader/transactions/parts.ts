@@ -36,7 +36,7 @@ import type { Visitor, WaitingTransactions } from '../waiters/waiting-transactio
 import { amountsOf, Increments } from './increments.ts';
 import { type Planned, planChanges } from './planner.ts';
 
-/** How long a change without reads waits for reservations, in ms. */
+/** How long a change without reads waits for reservations, in ms, unless the first one lasts longer. */
 const blockedMsMax = 2_500;
 
 /** Why a part cannot commit now. */
@@ -59,8 +59,8 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   freed?: { readonly tuples: number; readonly bytes: number } | undefined;
   /** Deadline for waiting for busy tuples. See `SentChange.busyEndMs`. */
   busyEndMs?: number | undefined;
-  /** When it first had to wait for a reservation, in monotonic ms. */
-  blockedSinceMs?: number;
+  /** Until when it waits for reservations, in monotonic ms. Set at the first one. */
+  blockedEndMs?: number;
   /** Set by the owner when it no longer wants an answer. */
   isCancelled: boolean;
 }
@@ -305,7 +305,7 @@ export class Parts {
     { again, mayWait }: Next,
   ): boolean {
     const { parked, locks } = this.#context;
-    const { age, busyEndMs, blockedSinceMs } = request;
+    const { age, busyEndMs, blockedEndMs } = request;
     const changed = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
     const first = this.#first;
     const blocker =
@@ -316,10 +316,7 @@ export class Parts {
       changed.map((tuple) => this.#preparing.get(tuple)).find(Boolean);
     if (blocker !== undefined) {
       // The reservation of a waiter lasts as long as its workers make progress.
-      const untilMs =
-        blocker === reservation && reservation.waiter && blockedSinceMs
-          ? blockedSinceMs + blockedMsMax
-          : undefined;
+      const untilMs = blocker === reservation && reservation.waiter ? blockedEndMs : undefined;
       if (mayWait()) parked.park(blocker, again, { age: visitor.age, untilMs });
       return true;
     }
@@ -334,7 +331,7 @@ export class Parts {
     return locked !== undefined;
   }
 
-  /** T11. A client with a slow clock always looks older, so a change without reads waits at most `blockedMsMax`. */
+  /** T11. A client with a slow clock always looks older, so a change without reads waits only for a limited time. */
   #reservationAgainst(
     request: PartRequest,
     visitor: Visitor,
@@ -345,8 +342,9 @@ export class Parts {
     if (!reservations.hasScopes) return undefined;
     const reservation = counted ?? reservations.against(footprint, aheadOf(visitor));
     if (reservation === undefined || request.reads.length > 0) return reservation;
-    request.blockedSinceMs ??= nowMs;
-    return nowMs < request.blockedSinceMs + blockedMsMax ? reservation : undefined;
+    const slowEndMs = reservation.waiter ? 0 : reservation.endMs;
+    request.blockedEndMs ??= Math.max(nowMs + blockedMsMax, slowEndMs);
+    return nowMs < request.blockedEndMs ? reservation : undefined;
   }
 
   /**

@@ -2,7 +2,12 @@
 import { fieldPaths, manyMax, matching, type Template } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
-import type { IncrementAction, PartChange, StoredRejection } from '../../../schema/gen/log.ts';
+import type {
+  IncrementAction,
+  PartChange,
+  StoredRejection,
+  UpdateAction,
+} from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
 import { partWork } from '../../partition/entry-work.ts';
 import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
@@ -18,11 +23,14 @@ import { rejectionWithoutMatch } from './increments.ts';
 const slowSearchesMax = 4;
 
 export type Planned =
-  /** In `changes`, each increment and each take names its tuple. */
+  /** In `changes`, each increment, update and take names its tuple. */
   | { readonly kind: 'planned'; readonly plan: Plan; readonly changes: readonly PartChange[] }
   | Obstacle;
 
-/** The matches that a search has found for an increment. */
+/** A change whose template chooses its tuple, and is its condition. */
+type Guarded = IncrementAction | UpdateAction;
+
+/** The matches that a search has found for a guarded change. */
 interface Candidates {
   readonly tuples: readonly TupleId[];
   /** Whether there may be more. */
@@ -46,7 +54,7 @@ export interface Planning {
 }
 
 /**
- * Calls `done` with a plan that is valid only in the turn of that call. The call is synchronous unless an increment's
+ * Calls `done` with a plan that is valid only in the turn of that call. The call is synchronous unless a
  * search needs several turns. `stale` means that the read of a take is no longer valid, or that other entries keep
  * invalidating the searches.
  */
@@ -98,10 +106,10 @@ class Planner {
     matching.bytes += requested.length * lookupBytes;
     this.#comparedEnd = matching.bytes + limits.entryWorkMax;
     for (const each of requested) {
-      const invalid = each.action.kind === 'increment' && this.#checkIncrement(each.action);
+      const { action } = each;
+      const invalid = 'template' in action && this.#checkGuard(action);
       if (invalid) return { kind: 'veto', rejection: { ...invalid, position: each.position } };
-      const change =
-        each.action.kind === 'increment' ? this.#withTarget(plan, each, each.action) : each;
+      const change = 'template' in action ? this.#withTarget(plan, each, action) : each;
       if (change === 'searches') return change;
       if (change !== each && change !== undefined)
         work += partWork(state, { space, changes: [change] });
@@ -122,8 +130,10 @@ class Planner {
     return { kind: 'planned', plan, changes };
   }
 
-  #checkIncrement({ template, field }: IncrementAction): StoredRejection | undefined {
-    const use = { space: this.#planning.space, template, summed: fieldPaths[field] };
+  #checkGuard(action: Guarded): StoredRejection | undefined {
+    const { template } = action;
+    const summed = action.kind === 'increment' ? fieldPaths[action.field] : undefined;
+    const use = { space: this.#planning.space, template, summed };
     const mismatch = fieldMismatch(this.#context, use);
     return mismatch ?? (this.#fixesKey(template) ? undefined : rejected('open-key'));
   }
@@ -172,7 +182,7 @@ class Planner {
   #withTarget(
     plan: Plan,
     change: PartChange,
-    action: IncrementAction,
+    action: Guarded,
   ): PartChange | undefined | 'searches' {
     const { template } = action;
     const { tuples, appliedIndex } = this.#context.state;
@@ -187,7 +197,7 @@ class Planner {
     const { isForRead, hasReads, prefers } = this.#planning;
     const isPreferred = (row: Row): boolean =>
       (!tuples.rows.isClaimed(row) || plan.draftOf(row) !== undefined) &&
-      (prefers?.(row, action) ?? true);
+      (action.kind === 'update' || (prefers?.(row, action) ?? true));
     const isFree = (row: Row): boolean =>
       isMatch(row) && (isForRead || hasReads || isPreferred(row));
     const free = rows.find(isFree);
@@ -242,11 +252,14 @@ class Planner {
 
   /** T4: an intent may be about to add a match. */
   #noMatch({ action, position }: PartChange, before: readonly PartChange[], plan: Plan): Obstacle {
-    assert(action.kind === 'increment', 'only an increment can lack a match');
+    assert('template' in action, 'only a guarded change can lack a match');
     const { space } = this.#planning;
     const [intent] = this.#context.state.intents.changersOf(space, action.template);
     if (intent !== undefined) return { kind: 'locked', intent };
-    const rejection = rejectionWithoutMatch(this.#context, space, action, before, plan.drafts);
+    const rejection =
+      action.kind === 'update'
+        ? rejected('no-match')
+        : rejectionWithoutMatch(this.#context, space, action, before, plan.drafts);
     return { kind: 'veto', rejection: { ...rejection, position } };
   }
 }

@@ -2,9 +2,9 @@
 import { FieldOffsets, hash32, keyOf, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import {
+  addedCounter,
   type CallId,
   callKey,
-  countersMax,
   idIn,
   type RouterId,
   type SpaceId,
@@ -59,14 +59,12 @@ import { additionsOf, planChanges } from './planner.ts';
 /** A reservation lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
 const reservationMs = 200;
 const reservationMsMax = 2_000;
-/** On overloaded nodes, a router's own read can need longer. The writers that wait for it have 10 s. */
+/** A slow transaction gets twice the time of its longest run, up to this. The writers that wait for it have 10 s. */
 const slowReservationMsMax = 8_000;
 /** With more increments, a read reserves nothing: each commit would be compared with all their templates. */
 const reservedGuardsMax = 16;
 /** Pause before a take looks again in a queue that is being built, in ms. */
 const buildPauseMs = 20;
-/** A tuple that the transaction has added gets an id above this counter, so that it is the newest. */
-const addedCounter = countersMax - 2 ** 20;
 
 const offsets = new FieldOffsets();
 const nothing: ReadSet = { ...noScope, absent: [] };
@@ -524,7 +522,7 @@ export class TransactionReads {
     this.#answer(call, set, { kind: 'found', tuples, isCut, ranks, shortage });
   }
 
-  /** Semantics 5.27: a commit cannot take an ending job. So the take makes it dead, and looks again. */
+  /** Semantics 5.27: a commit cannot take an ending job. So the take ends it, and looks again. */
   #buries(call: PendingRead, found: readonly TupleId[]): boolean {
     const { state, limits } = this.#context;
     // A hand-over does that itself.
@@ -738,15 +736,18 @@ export class TransactionReads {
 
   /**
    * Registers the read and answers it. The leadership need not be confirmed (L2), because the commit does that. If the
-   * transaction has increments, the read also depends on the matches of their templates.
+   * transaction has increments or updates, the read also depends on the matches of their templates.
    */
   #answer(call: PendingRead, found: ReadSet, answer: Found | Counted): void {
     const { openReads } = this.#context;
     const { space, from, message, reservation } = call;
-    const { conflicts, takes, changes, readOnlyUser } = call.transaction;
-    const guards = changes.flatMap(({ action }) =>
-      action.kind === 'increment' ? action.template : [],
-    );
+    const { conflicts, takes, changes, readOnlyUser, earlier } = call.transaction;
+    // The run is void. With this answer, its function could see a state that never existed.
+    if (earlier?.some((id) => openReads.get(space, id) === undefined)) {
+      this.#fail(call, describeRejection(rejected('conflict')));
+      return;
+    }
+    const guards = changes.flatMap(({ action }) => ('template' in action ? action.template : []));
     const set = { ...found, templates: [...found.templates, ...guards] };
     if (!this.#end(call)) return;
     const read = openReads.open(space, set, readOnlyUser);

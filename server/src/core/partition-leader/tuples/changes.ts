@@ -205,7 +205,7 @@ function readsInSeveralParts({ message: { change } }: SentChange): boolean {
 }
 
 function stillBusy(tuple: TupleId): RequestRejection {
-  const message = `tuple ${tuple} is still claimed or handed over after ${busyMsMax} ms; to change its own job, a worker uses claim.complete or claim.transact`;
+  const message = `tuple ${tuple} is still claimed, handed over or ending after ${busyMsMax} ms; to change its own job, a worker uses claim.complete or claim.transact; to run a job again after its end, put it with delayMs: 0`;
   return { reason: 'TUPLE_BUSY', message };
 }
 

@@ -1,10 +1,10 @@
 /** Finds the unlocked tuples that a take can get, and says whether locked ones would match, too. */
 
-import { counterOf, type SessionId, type TupleId } from '../../../base/ids.ts';
+import { counterOf, type SessionId, type TimestampMs, type TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { rowContentBytes } from '../../partition/jobs/described.ts';
-import { needsEndingClaim } from '../../partition/jobs/job-life.ts';
+import { isLeftToWorkers } from '../../partition/jobs/job-life.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import { awaitClient } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -69,7 +69,7 @@ export function judgeForTake(
   const { lane } = waiter;
   if (!state.tuples.rows.visible(row, state.timestampMs)) return 'none';
   const job = state.jobs.get(row);
-  if (job !== undefined && needsEndingClaim(job, waiter.query.claim)) return 'none';
+  if (job !== undefined && isLeftToWorkers(job, waiter.query.claim)) return 'none';
   if (queues.isHeldBack(row)) {
     // Its definition can be newer than the lane.
     if (lane !== undefined) waitQueue.followQueues(lane);
@@ -87,7 +87,8 @@ function isUnlocked(
   timestampMs: number,
 ): boolean {
   const tuple = state.tuples.idOf(row);
-  if (state.tuples.rows.leaseEndMs(row) <= timestampMs || locks.isLocked(tuple)) return false;
+  if (state.tuples.rows.isExpired(row, timestampMs as TimestampMs) || locks.isLocked(tuple))
+    return false;
   const blocker = state.intents.protectorOf(row) ?? reservations.onTuple(row, isAhead);
   if (blocker !== undefined) locks.releaseAfter(blocker, tuple);
   return blocker === undefined;
@@ -152,10 +153,10 @@ export class Finder {
     return false;
   }
 
-  /** Whether a take must leave a tuple to workers that can end its job. */
+  /** Whether a take must leave a job to other workers: see `isLeftToWorkers`. */
   isReserved(row: Row, { claim }: Query): boolean {
     const job = this.#context.state.jobs.get(row);
-    return job !== undefined && needsEndingClaim(job, claim);
+    return job !== undefined && isLeftToWorkers(job, claim);
   }
 
   /**

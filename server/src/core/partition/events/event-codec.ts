@@ -26,9 +26,10 @@ export const loggedEventKinds = {
   failed: 9,
   dead: 10,
   ready: 11,
+  deleted: 13,
 } as const;
 
-/** What has happened to a tuple. When a space is dropped, its tuples count as cancelled. */
+/** What has happened to a tuple. When a space is dropped, its tuples count as deleted. */
 export type LoggedEventKind = keyof typeof loggedEventKinds;
 
 /** A change of one tuple. */
@@ -46,7 +47,7 @@ export interface SpaceEvent {
   readonly old: { readonly revision: LogIndex; readonly bytes: Uint8Array } | undefined;
   /** Why a claim has failed. Undefined for other events. */
   readonly reason: string | undefined;
-  /** For `cancelled`, if a worker has ended the job. */
+  /** Only for `cancelled`. */
   readonly outcome?: EarlyOutcome;
 }
 
@@ -121,7 +122,7 @@ export interface EventMore {
 }
 
 /** How a job has ended whose worker has not done its work, by its stored number minus 1. */
-const earlyOutcomes = ['stopped', 'failed'] as const;
+const earlyOutcomes = ['cancelled', 'failed'] as const;
 export type EarlyOutcome = (typeof earlyOutcomes)[number];
 
 /** Encodes the reason of a failure. */

@@ -20,7 +20,7 @@ import { toByteString } from '../../../schema/fields.ts';
 import type { NewTuple, StoredRejection } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import { rejected } from '../../../schema/rejections.ts';
-import { noRow } from '../store/rows.ts';
+import { noRow, type Row } from '../store/rows.ts';
 import type { Defined, GridParts } from './definitions.ts';
 import type { UniqueKeys } from './unique-keys.ts';
 
@@ -120,12 +120,21 @@ export function writeBlocker(
     const row = key.keys.rowWith(key.bytes);
     if (row === noRow) continue;
     // Its take may have returned already, and then the receipt is on its way.
-    if (!rows.isPresent(row)) return { busy: state.tuples.idOf(row) };
+    if (!rows.isPresent(row) || isLeaving(state, row)) return { busy: state.tuples.idOf(row) };
     // Programs ignore KEY_EXISTS to skip a duplicate. With a batch, they would lose its other tuples.
     const cause = tuples.length > 1 ? 'batch-key-exists' : 'key-exists';
     return keyExists(key, bytes, rows.state(row), cause);
   }
   return undefined;
+}
+
+/**
+ * Whether a job is ending, and will free its key. A write or a put of that key must wait: it is no duplicate, and
+ * would be removed with the old job.
+ */
+export function isLeaving({ tuples, jobs }: GridParts, row: Row): boolean {
+  const { ending, restart } = jobs.of(row);
+  return ending !== undefined && restart === undefined && tuples.rows.state(row) !== 'dead';
 }
 
 /** Rejects a tuple, because an earlier one of its call has its key. */
@@ -152,6 +161,18 @@ export function withOldFields(next: Uint8Array, old: Uint8Array): Uint8Array {
   bytes.set(next);
   bytes.set(kept, next.length);
   return bytes;
+}
+
+/** Whether a tuple with named fields has the tag of another one, and also its key if there is one. */
+export function sharesKey(
+  state: GridParts,
+  space: SpaceId,
+  one: Uint8Array,
+  other: Uint8Array,
+): boolean {
+  const { definitions } = state;
+  const isSameTag = definitions.ofTuple(space, one) === definitions.ofTuple(space, other);
+  return isSameTag && !changesKey(state, space, one, other);
 }
 
 /** Whether new contents with the same tag have another key. A tag that is still split by a former key keeps that, too. */

@@ -1,31 +1,48 @@
-/** Cancels, stops and retries the jobs that a client names or selects. */
+/** Cancels, deletes and retries the jobs that a client names or selects. */
 
 import type { TupleId } from '../../../base/ids.ts';
-import type { CancelCommand, ChangeJobsCommand, JobSelection } from '../../../schema/gen/log.ts';
+import type {
+  CancelCommand,
+  ChangeJobsCommand,
+  JobChange,
+  JobSelection,
+} from '../../../schema/gen/log.ts';
 import { batches } from '../store/batches.ts';
 import type { Row } from '../store/rows.ts';
 import { noRow, stateNumbers } from '../store/rows.ts';
-import { cancelJob, canRevive, isWaiting, redriveWait, reviveJob, stopJob } from './job-life.ts';
+import {
+  cancelJob,
+  canRevive,
+  deleteTuple,
+  isCancellable,
+  isWaiting,
+  redriveWait,
+  reviveJob,
+} from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
 import { jobsWork } from './job-work.ts';
 
-/**
- * Removes a tuple, unless a client has taken it. A claimed tuple needs a reason.
- * Or stops its job. Returns whether it has done so.
- */
-export function cancelOrStop(state: JobParts, command: CancelCommand): boolean {
-  const row = state.tuples.rowIn(command.space, command.tuple);
-  const { rows } = state.tuples;
-  // A claimed job outlasts its lease, and could still write its results.
-  const exists = row !== noRow && (rows.isClaimed(row) || rows.leaseEndMs(row) > state.timestampMs);
-  if (command.stop !== undefined) {
-    if (exists) stopJob(state, row, command.stop);
-    return exists;
+/** Cancels a job or deletes a tuple. Returns whether that has changed it. */
+export function cancelOrDelete(state: JobParts, command: CancelCommand): boolean {
+  const { space, tuple, reason, deletes } = command;
+  const row = state.tuples.rowIn(space, tuple);
+  if (row === noRow || state.tuples.rows.isExpired(row, state.timestampMs)) return false;
+  return changeJob(state, row, { kind: deletes ? 'delete' : 'cancel', reason });
+}
+
+/** Returns whether it has changed the job. */
+function changeJob(state: JobParts, row: Row, change: JobChange): boolean {
+  if (change.kind === 'cancel' && isCancellable(state.jobs.of(row))) {
+    cancelJob(state, row, change.reason);
+    // A tuple that was handed over is cancelled only in case it returns.
+    return state.tuples.rows.isFree(row) || state.tuples.rows.isPresent(row);
   }
-  const found =
-    exists && rows.isPresent(row) && (command.reason !== undefined || !rows.isClaimed(row));
-  if (found) cancelJob(state, row, command.reason ?? '');
-  return found;
+  if (change.kind === 'delete' && state.tuples.rows.isPresent(row))
+    deleteTuple(state, row, change.reason);
+  else if (change.kind === 'retry' && canRevive(state, row)) reviveJob(state, row, change.retryMs);
+  else if (change.kind === 'retry' && isWaiting(state, row)) redriveWait(state, row);
+  else return false;
+  return true;
 }
 
 /** Whether a tuple exists, and has the space and one of the states of a selection. */
@@ -33,7 +50,7 @@ export function isSelectable(state: JobParts, row: Row, selection: JobSelection)
   const { rows } = state.tuples;
   if (row === noRow || rows.space(row) !== selection.space) return false;
   const hasState = (selection.states & (1 << stateNumbers[rows.state(row)])) !== 0;
-  return hasState && (rows.isHeld(row) || rows.leaseEndMs(row) > state.timestampMs);
+  return hasState && !rows.isExpired(row, state.timestampMs);
 }
 
 /** The first of these jobs that one entry can compare with each alternative, and change. At least one. */
@@ -48,7 +65,7 @@ export function firstJobs(
 }
 
 /**
- * B1: cancels, stops or retries jobs. Checks the work and the match of each job again, because it can have changed
+ * B1: cancels, deletes or retries jobs. Checks the work and the match of each job again, because it can have changed
  * meanwhile. `unreached` has the jobs that do not fit into this entry, or that an intent may lock.
  */
 export function changeJobs(
@@ -58,8 +75,7 @@ export function changeJobs(
   const { selection, change } = command;
   const batch = firstJobs(state, command.tuples, selection);
   const unreached = command.tuples.slice(batch.length);
-  // A sweep can begin again, and must not count its own stops twice.
-  let repeated = 0;
+  let count = 0;
   const tuples = batch.filter((id) => {
     const row = state.tuples.rowOf(id);
     if (state.intents.protectorOf(row)) {
@@ -68,15 +84,10 @@ export function changeJobs(
     }
     if (!isSelectable(state, row, selection)) return false;
     if (!state.tuples.matches(row, selection.template)) return false;
-    if (change.kind === 'stop' && state.jobs.of(row).ending?.cause === 'stopped') repeated += 1;
-    if (change.kind === 'stop') stopJob(state, row, change.reason);
-    else if (change.kind === 'retry' && canRevive(state, row))
-      reviveJob(state, row, change.retryMs);
-    else if (change.kind === 'retry' && isWaiting(state, row)) redriveWait(state, row);
-    else if (change.kind === 'cancel' && state.tuples.rows.isPresent(row))
-      cancelJob(state, row, change.reason);
-    else return false;
-    return true;
+    const hasChanged = changeJob(state, row, change);
+    count += Number(hasChanged);
+    // A cancelled job still matches, and the sweep must not find it again.
+    return hasChanged || change.kind === 'cancel';
   });
-  return { tuples, unreached, count: tuples.length - repeated };
+  return { tuples, unreached, count };
 }

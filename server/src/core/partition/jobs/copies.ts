@@ -1,10 +1,10 @@
-/** Gives the copy of a tuple the lease, delay, failures, steps and stop of its original (semantics 3.38). */
+/** Gives the copy of a tuple the lease, delay, failures, steps and ending of its original (semantics 3.38). */
 
 import type { TimestampMs } from '../../../base/ids.ts';
 import type { NewTuple, Original } from '../../../schema/gen/log.ts';
 import type { Row } from '../store/rows.ts';
 import { type Job, noJob } from './job.ts';
-import { debounceJob, makeDead } from './job-life.ts';
+import { makeDead, mustFinish, startOver } from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
 import { copyOfStep } from './steps.ts';
 
@@ -12,7 +12,7 @@ import { copyOfStep } from './steps.ts';
 export function timed(tuple: NewTuple, nowMs: TimestampMs): NewTuple {
   if (tuple.original === undefined) return tuple;
   const { leaseEndMs, dueMs = 0, isReplaced } = tuple.original;
-  // The delay of a replaced job follows its `onDead`.
+  // The delay of a replaced job follows its present run.
   const delayMs = isReplaced || dueMs <= nowMs ? undefined : dueMs - nowMs;
   return { ...tuple, leaseMs: leaseEndMs === undefined ? undefined : leaseEndMs - nowMs, delayMs };
 }
@@ -28,16 +28,17 @@ export function copyJob(state: JobParts, row: Row, original: Original): void {
   const restart = original.isReplaced ? { sinceMs: timestampMs, dueMs: startMs } : undefined;
   jobs.set(row, { ...jobOf(original), restart, origin: jobs.of(row).origin });
   if (original.isDead) makeDead(state, row);
-  else if (restart !== undefined) debounceJob(state, row, startMs, undefined);
+  else if (restart !== undefined && !mustFinish(jobs.of(row))) startOver(state, row, startMs);
 }
 
-function jobOf({ crashes, reasons, failedAtMs, steps, stop, cause, canEnd }: Original): Job {
+function jobOf(original: Original): Job {
+  const { crashes, reasons, failedAtMs, steps, canEnd } = original;
+  const { endingReason: reason, cause = 'cancelled' } = original;
   return {
     ...noJob,
     rules: canEnd ? { ...noJob.rules, canEnd: true } : noJob.rules,
     failures: { crashes, reasons, lastMs: failedAtMs, batchMax: undefined },
     steps: steps.map(copyOfStep),
-    ending:
-      stop === undefined ? undefined : { cause: cause ?? 'stopped', reason: stop, hasBegun: false },
+    ending: reason === undefined ? undefined : { cause, reason, hasBegun: false },
   };
 }

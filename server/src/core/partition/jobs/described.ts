@@ -4,7 +4,7 @@ import type { Step, Wait } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { finite } from '../store/deadlines.ts';
 import type { Row } from '../store/rows.ts';
-import { type Job, noJob } from './job.ts';
+import { inputStep, type Job, noJob } from './job.ts';
 import type { JobParts } from './job-parts.ts';
 import { bytesOfSteps, bytesOfWait } from './steps.ts';
 
@@ -13,13 +13,18 @@ const answerEnvelopeBytes = 96;
 
 type Described = Pick<JobParts, 'tuples' | 'jobs'>;
 
-/** A tuple for the client that takes it. It has its job only if earlier claims or a stop have left something. */
+/** A tuple for the client that takes it. It has its job only if earlier claims or a cancel have left something. */
 export function handedTuple(state: Described, row: Row): StoredTuple {
   const { rows } = state.tuples;
   const job = state.jobs.get(row) ?? noJob;
   const { steps, failures, origin } = job;
-  // A repeated take can find a job that was stopped since its claim. That claim must not end it.
+  // A repeated take can find a job that was cancelled since its claim. That claim must not end it.
   const ending = job.ending?.hasBegun ? job.ending : undefined;
+  const [input] = steps.find(({ name }) => name === inputStep)?.tuples ?? [];
+  if (input !== undefined) {
+    const own = steps.filter(({ name }) => name !== inputStep);
+    return { ...described(state, row, { ...job, ending, steps: own }), bytes: input };
+  }
   // Only a tuple that has returned can have steps.
   const hasSteps = rows.deliveries(row) > 0 && steps.length > 0;
   if (hasSteps || rows.failures(row) > 0 || (ending ?? failures.batchMax ?? job.wait) !== undefined)
@@ -51,7 +56,7 @@ export function described(
       reasons,
       crashes: crashes || undefined,
       steps,
-      ...(ending && { stopReason: ending.reason, cause: ending.cause }),
+      ...(ending && { endingReason: ending.reason, cause: ending.cause }),
       ...(lastMs && { failedAtMs: lastMs }),
       ...(wait && { wait }),
       ...(batchMax && { batchMax }),
@@ -65,13 +70,13 @@ export function described(
 interface Details {
   readonly reasons?: readonly string[];
   readonly steps?: readonly Step[];
-  readonly stopReason?: string | undefined;
+  readonly endingReason?: string | undefined;
   readonly wait?: Wait | undefined;
 }
 
 /** Maximum size that these details of a tuple add to an answer, in bytes. */
 function detailBytes(
-  { reasons = noJob.failures.reasons, steps = noJob.steps, stopReason, wait }: Details,
+  { reasons = noJob.failures.reasons, steps = noJob.steps, endingReason, wait }: Details,
   trace: string | undefined,
 ): number {
   let bytes = bytesOfSteps(steps);
@@ -81,7 +86,7 @@ function detailBytes(
   // The time of the last failure.
   if (reasons.length > 0) bytes += 16;
   if (wait !== undefined) bytes += bytesOfWait(wait);
-  return stopReason === undefined ? bytes : bytes + 3 * stopReason.length + 3;
+  return endingReason === undefined ? bytes : bytes + 3 * endingReason.length + 3;
 }
 
 /** Maximum size of a tuple's fields and details in an answer, in bytes. */
@@ -98,6 +103,6 @@ export function answerBytes(state: Described, row: Row): number {
 export function rowContentBytes({ tuples, jobs }: Described, row: Row): number {
   const { failures, steps, wait, ending, origin } = jobs.of(row);
   const { reasons } = failures;
-  const details = detailBytes({ reasons, steps, wait, stopReason: ending?.reason }, origin.trace);
+  const details = detailBytes({ reasons, steps, wait, endingReason: ending?.reason }, origin.trace);
   return tuples.rows.size(row) + details;
 }

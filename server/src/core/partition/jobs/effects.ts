@@ -10,9 +10,10 @@ import {
   cancelJob,
   commitStep,
   completeJob,
-  continueJob,
   debounceJob,
-  finishJob,
+  deleteTuple,
+  finishClaim,
+  interruptJob,
   keepOrigin,
   reconsiderWait,
   startOver,
@@ -58,7 +59,7 @@ export function carryOut(state: JobParts, space: SpaceId, effect: Effect): Row {
 }
 
 function change(state: JobParts, space: SpaceId, effect: Effect): Row {
-  const { kind, tuple, contents, step } = effect;
+  const { kind, tuple, contents, step, cancels } = effect;
   if (kind === 'insert' && contents !== undefined) {
     const id = tuple ?? writeTuple(state, space, contents).id;
     if (tuple !== undefined) revealTuple(state, state.tuples.rowOf(id), contents);
@@ -68,12 +69,14 @@ function change(state: JobParts, space: SpaceId, effect: Effect): Row {
   const row = state.tuples.rowOf(present(tuple, 'only a new tuple can have no id'));
   if (step !== undefined) commitStep(state, row, copyOfStep(step));
   if (contents !== undefined) {
+    if (cancels !== undefined) interruptJob(state, row, 'cancelled', cancels);
     replace(state, row, effect, contents);
     return row;
   }
   if (effect.completes) completeJob(state, row, kind === 'remove');
   else if (effect.isTaken) takeTuple(state, row);
-  else if (kind === 'remove') cancelJob(state, row, jobReasons.deleted);
+  else if (kind === 'remove') deleteTuple(state, row, jobReasons.deleted);
+  else if (cancels !== undefined) cancelJob(state, row, cancels);
   return noRow;
 }
 
@@ -83,21 +86,23 @@ function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple):
   const { rows } = tuples;
   const { kind, completes, delayMsMax } = effect;
   const old = tuples.kept(row);
-  if (completes) finishJob(state, row);
+  if (completes) finishClaim(state, row);
   // Until its receipt arrives, a claimed tuple counts towards the load of its session.
   const { session, sequence } = state.jobs.of(row).claim ?? {};
   if (session && sequence)
     state.sessions.resize(session, sequence, row, contents.bytes.length - rows.size(row));
+  const keepsLease = (kind === 'increment' || kind === 'put') && contents.leaseMs === undefined;
   tuples.replace(row, {
     // The revision of a claimed tuple identifies the claim.
     revision: rows.isClaimed(row) && !completes ? rows.revision(row) : revision,
     bytes: contents.bytes,
-    leaseEndMs: kind === 'increment' ? rows.leaseEndMs(row) : endOf(timestampMs, contents.leaseMs),
+    leaseEndMs: keepsLease ? rows.leaseEndMs(row) : endOf(timestampMs, contents.leaseMs),
   });
   const dueMs = timestampMs + (contents.delayMs ?? 0);
-  if (completes || (kind === 'rewrite' && !rows.isClaimed(row))) startOver(state, row, dueMs);
-  else if (kind === 'debounce') debounceJob(state, row, dueMs, delayMsMax);
-  else if (kind === 'put') continueJob(state, row);
+  const { restart } = state.jobs.of(row);
+  if (completes && restart && kind !== 'debounce') startOver(state, row, restart.dueMs);
+  else if (completes || (kind === 'rewrite' && !rows.isClaimed(row))) startOver(state, row, dueMs);
+  else if (kind === 'debounce') debounceJob(state, row, old.bytes, dueMs, delayMsMax);
   else reconsiderWait(state, row);
   keepOrigin(state, old.id, contents);
   state.eventLog.add('replaced', state, row, old);

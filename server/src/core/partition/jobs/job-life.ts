@@ -7,8 +7,8 @@
  *                 └─ fail, sleep ─┼─────────┼─▶ dead
  *                              waiting ◀────┘
  *
- * A job that is stopped, late or exhausted is _ending_. It moves through the same states, but only a claim
- * that can end it gets it.
+ * A job that is cancelled, late, expired or exhausted is _ending_. It moves through the same states, but only a claim
+ * that can end it gets it. A job with steps leaves only through its own claim, or through `deleteTuple`.
  */
 
 import { crashReason } from '@tuplet/proto';
@@ -26,13 +26,22 @@ import type {
   Wait,
   WaitAgainCommand,
 } from '../../../schema/gen/log.ts';
-import type { Attempt } from '../../../schema/gen/results.ts';
+import type { Attempt, JobOutcome } from '../../../schema/gen/results.ts';
 import type { Restart } from '../../../schema/gen/snapshot.ts';
 import { endedAs, reasonFor } from '../events/event-codec.ts';
 import { handedBytes } from '../sessions/sessions.ts';
 import { endOf } from '../store/deadlines.ts';
 import { failuresCounted, noRow, type Row } from '../store/rows.ts';
-import { type Claim, type Ending, type Job, noJob, type Rules } from './job.ts';
+import {
+  type Claim,
+  type Ending,
+  hasSteps,
+  inputStep,
+  type Job,
+  mayNeedCleanup,
+  noJob,
+  type Rules,
+} from './job.ts';
 import type { JobParts } from './job-parts.ts';
 import { jobWork } from './job-work.ts';
 import { jobReasons } from './reasons.ts';
@@ -53,6 +62,8 @@ export const batchShrinking = 4;
 const shrinkingCrashes = 6;
 
 const never = Number.POSITIVE_INFINITY;
+
+type WorkOutcome = Extract<JobOutcome, 'completed' | 'cancelled' | 'failed' | 'expired'>;
 
 function change({ jobs }: Pick<JobParts, 'jobs'>, row: Row, parts: Partial<Job>): void {
   jobs.set(row, { ...jobs.of(row), ...parts });
@@ -80,7 +91,8 @@ export function handleTimeout(state: JobParts, row: Row): void {
   else if (rows.isClaimed(row)) {
     forgetTake(state, row);
     failJob(state, row, { reason: jobReasons.timedOut, isCrash: true });
-  } else if (rows.leaseEndMs(row) <= state.timestampMs) expire(state, row);
+  } else if (rows.isExpired(row, state.timestampMs)) expire(state, row);
+  else if (rows.leaseEndMs(row) <= state.timestampMs) noticeLease(state, row);
   else {
     noticeDeadline(state, row);
     const { wait, ending } = state.jobs.of(row);
@@ -104,17 +116,15 @@ export function claimExists(
   return row !== noRow && tuples.rows.isClaimed(row) && tuples.rows.revision(row) === revision;
 }
 
-/** Whether a take with these options must leave a ready job to a claim that can end it. */
-export function needsEndingClaim(
-  { ending, rules }: Job,
-  options: ClaimOptions | undefined,
-): boolean {
-  return ending !== undefined && rules.canEnd === true && options?.canEnd !== true;
+/** Whether a take with these options must leave a ready job to a worker: it would drop steps, or skip `onDead`. */
+export function isLeftToWorkers(job: Job, options: ClaimOptions | undefined): boolean {
+  if (options === undefined && hasSteps(job)) return true;
+  return job.ending !== undefined && job.rules.canEnd === true && options?.canEnd !== true;
 }
 
 /**
  * Whether a take with these options can have these ready tuples. If it cannot end those that are ending,
- * and no other worker is known that can, they die: the client would do their work.
+ * and no other worker is known that can, they end here: the client would do their work.
  */
 export function admitsTake(
   state: JobParts,
@@ -127,20 +137,30 @@ export function admitsTake(
     // The deadline of its last claim counts, too.
     noticeDeadline(state, row);
     noticeDeadline(state, row, options);
+    noticeLease(state, row);
     const job = state.jobs.of(row);
-    if (job.ending === undefined || options?.canEnd === true) continue;
-    admitsAll = false;
-    if (!needsEndingClaim(job, options))
-      failJob(state, row, { reason: job.ending.reason, isFinal: true });
+    if (isLeftToWorkers(job, options)) admitsAll = false;
+    else if (job.ending !== undefined && options?.canEnd !== true) {
+      admitsAll = false;
+      if (hasNothingToUndo(job)) endJob(state, row, finishJob(state, row, job.ending));
+      else failJob(state, row, { reason: job.ending.reason, isFinal: true });
+    }
   }
   return admitsAll;
 }
 
-/** Whether a transaction can take a tuple. Only workers get jobs that are ending or late. */
+/** Whether a job was cancelled before it could hold anything, and no worker is known that cleans up. */
+function hasNothingToUndo(job: Job): boolean {
+  return job.ending?.cause === 'cancelled' && !mayNeedCleanup(job);
+}
+
+/** Whether a transaction can take a tuple. Only workers get jobs that have steps, or are ending or late. */
 export function canBeTaken(state: JobParts, row: Row): boolean {
   const { tuples, jobs, timestampMs } = state;
   if (row === noRow || !tuples.rows.visible(row, timestampMs)) return false;
-  return jobs.of(row).ending === undefined && deadlineOf(state, row) > timestampMs;
+  const job = jobs.of(row);
+  if (job.ending !== undefined || hasSteps(job)) return false;
+  return Math.min(deadlineOf(state, row), tuples.rows.leaseEndMs(row)) > timestampMs;
 }
 
 /** Semantics 5.27: a transaction has found these jobs, and they end as if a plain take had. */
@@ -220,30 +240,36 @@ export function keepStep(state: JobParts, row: Row, step: Step): void {
   change(state, row, { steps: withStep(steps, timed) });
 }
 
-/** Removes a claimed tuple. After a debounced put, it starts over instead, unless it `isDeleted`. */
-export function completeJob(state: JobParts, row: Row, isDeleted: boolean): void {
+/** Removes a job that has finished with this outcome. After a debounced put, it starts over instead. */
+export function endJob(state: JobParts, row: Row, outcome: WorkOutcome): void {
   const { restart } = state.jobs.of(row);
-  const outcome = finishJob(state, row);
-  state.definitions.countCompletion(row);
-  if (restart !== undefined && !isDeleted) {
+  if (restart !== undefined) {
     restartJob(state, row, restart);
     return;
   }
-  if (outcome === 'completed') state.eventLog.add('completed', state, row);
+  if (outcome === 'completed' || outcome === 'expired') state.eventLog.add(outcome, state, row);
   else state.eventLog.add('cancelled', state, row, endedAs(outcome));
   removeTuple(state, row);
 }
 
+/** Ends a claimed job. If a debounced put has changed it, it starts over, unless it `isDeleted`. */
+export function completeJob(state: JobParts, row: Row, isDeleted: boolean): void {
+  if (isDeleted) change(state, row, { restart: undefined });
+  state.definitions.countCompletion(row);
+  endJob(state, row, finishClaim(state, row));
+}
+
 /** Records the end of a claimed job. If its worker has only ended it, its work does not count as done. */
-export function finishJob(state: JobParts, row: Row): 'completed' | 'stopped' | 'failed' {
+export function finishClaim(state: JobParts, row: Row): WorkOutcome {
   const { ending } = state.jobs.of(row);
   forgetTake(state, row);
-  if (!ending?.hasBegun) {
-    state.finished.add(row, 'completed');
-    return 'completed';
-  }
-  const outcome = ending.cause === 'stopped' ? 'stopped' : 'failed';
-  state.finished.add(row, outcome, ending.reason);
+  return finishJob(state, row, ending?.hasBegun ? ending : undefined);
+}
+
+function finishJob(state: JobParts, row: Row, ending: Ending | undefined): WorkOutcome {
+  const { cause = 'completed', reason } = ending ?? {};
+  const outcome = cause === 'late' ? 'failed' : cause;
+  state.finished.add(row, outcome, reason);
   return outcome;
 }
 
@@ -263,8 +289,8 @@ export function releaseJob(
   if (isPostponed || retryMs > 0) endWait(state, row);
   endClaim(state, row);
   if (batchMax !== undefined) change(state, row, { failures: { ...job.failures, batchMax } });
-  const isStopped = state.jobs.of(row).ending?.hasBegun === false;
-  if (job.isResuming && isPostponed && !isStopped) change(state, row, { isResuming: false });
+  const isInterrupted = state.jobs.of(row).ending?.hasBegun === false;
+  if (job.isResuming && isPostponed && !isInterrupted) change(state, row, { isResuming: false });
   retry(state, row, retryMs);
   state.eventLog.add('returned', state, row);
 }
@@ -406,14 +432,12 @@ export function giveBack(state: JobParts): void {
 function returns(state: JobParts, row: Row): boolean {
   const { rows } = state.tuples;
   noticeDeadline(state, row);
+  noticeLease(state, row);
   const job = state.jobs.of(row);
   if (rows.leaseEndMs(row) <= state.timestampMs) expire(state, row);
-  else if (state.dropped.has(rows.space(row))) cancelJob(state, row, undefined);
-  else if (job.restart !== undefined && !mustBeEnded(job)) restartJob(state, row, job.restart);
-  else {
-    if (job.restart !== undefined) beginEnding(state, row, 'stopped', jobReasons.replaced);
-    return true;
-  }
+  else if (state.dropped.has(rows.space(row))) deleteTuple(state, row, undefined);
+  else if (job.restart !== undefined && !mustFinish(job)) restartJob(state, row, job.restart);
+  else return true;
   return false;
 }
 
@@ -633,43 +657,62 @@ function beginEnding(state: JobParts, row: Row, cause: EndingCause, reason: stri
   change(state, row, { ending });
 }
 
-/** Makes a job ending, and ends its delay or its wait. A claim continues. */
-export function stopJob(state: JobParts, row: Row, reason: string): void {
-  if (state.jobs.of(row).restart !== undefined) change(state, row, { restart: undefined });
-  interruptJob(state, row, reason);
+/** Semantics 5.22: if the lease of a job is over and it may need cleanup, the job becomes ending and loses the lease. */
+function noticeLease(state: JobParts, row: Row): void {
+  const { tuples, timestampMs } = state;
+  if (tuples.rows.leaseEndMs(row) > timestampMs || !tuples.rows.outlastsLease(row)) return;
+  tuples.renew(row, never);
+  interruptJob(state, row, 'expired', jobReasons.expired);
 }
 
-function interruptJob(state: JobParts, row: Row, reason: string): void {
-  if (state.jobs.of(row).ending !== undefined) return;
+/** Whether a cancel would change a job. */
+export function isCancellable({ ending, restart }: Job): boolean {
+  return ending === undefined || restart !== undefined;
+}
+
+/** Semantics 5.26. A dead job has no next take, so it leaves at once if it has nothing to undo. */
+export function cancelJob(state: JobParts, row: Row, reason: string): void {
+  interruptJob(state, row, 'cancelled', reason);
+  const job = state.jobs.of(row);
+  if (state.tuples.rows.state(row) === 'dead' && hasNothingToUndo(job))
+    endJob(state, row, finishJob(state, row, job.ending));
+}
+
+/** Makes a job ending, and ends its delay or its wait. A claim continues. A run that was to follow does not start. */
+export function interruptJob(state: JobParts, row: Row, cause: EndingCause, reason: string): void {
+  const { tuples, jobs } = state;
+  if (jobs.of(row).restart !== undefined) change(state, row, { restart: undefined });
+  if (jobs.of(row).ending !== undefined) return;
   noticeDeadline(state, row);
-  beginEnding(state, row, 'stopped', reason);
+  beginEnding(state, row, cause, reason);
   endWait(state, row);
-  if (state.tuples.rows.isDelayedOrWaiting(row)) endDelay(state, row);
-}
-
-/** Whether a worker must end a job before it is removed, because it has steps to undo. */
-function mustBeEnded({ rules, steps, ending }: Job): boolean {
-  return rules.canEnd === true && (steps.length > 0 || ending !== undefined);
+  if (tuples.rows.isDelayedOrWaiting(row)) endDelay(state, row);
+  else for (const observer of tuples.observers) observer.interrupted?.(row);
 }
 
 // Puts. The caller adds the event.
 
-/** Semantics 15.6: a put has given a job new contents, so it forgets its failures. */
-export function continueJob(state: JobParts, row: Row): void {
-  const { rows } = state.tuples;
-  if (rows.isClaimed(row)) return;
-  noticeDeadline(state, row);
-  const { steps, wait, ending } = state.jobs.of(row);
-  if (ending !== undefined) debounceJob(state, row, state.timestampMs, undefined);
-  else if (wait !== undefined && !rows.isReady(row)) reconsiderWait(state, row);
-  else if (steps.length === 0) startOver(state, row, state.timestampMs);
-  else forgetFailures(state, row, state.timestampMs);
+/** Whether the run of a job must reach its end before the job can start over, even if it is not claimed. */
+export function mustFinish(job: Job): boolean {
+  return job.ending !== undefined || hasSteps(job);
 }
 
-/** Semantics 15.7: a job starts over at `dueMs`, but not while it runs or has steps to undo. */
+/** The steps of a job after a debounced put has replaced its tuple `old`. */
+export function stepsWithInput({ steps }: Job, old: Uint8Array): readonly Step[] {
+  if (steps.some(({ name }) => name === inputStep)) return steps;
+  return withStep(steps, {
+    kind: 'step',
+    name: inputStep,
+    result: undefined,
+    tuples: [old.slice()],
+  });
+}
+
+/** Semantics 15.7: a job starts over at `dueMs`. A run that has begun finishes first, with the tuple `old`. */
 export function debounceJob(
   state: JobParts,
   row: Row,
+  old: Uint8Array,
   dueMs: number,
   delayMsMax: number | undefined,
 ): void {
@@ -680,14 +723,14 @@ export function debounceJob(
   const firstMs = job.restart?.sinceMs ?? (isUnstarted ? rows.writtenAtMs(row) : state.timestampMs);
   const sinceMs = delayMsMax === undefined ? state.timestampMs : firstMs;
   const restart = { sinceMs, dueMs: Math.min(dueMs, sinceMs + (delayMsMax ?? never)) };
-  if (!rows.isClaimed(row) && !mustBeEnded(job)) {
+  if (!rows.isClaimed(row) && !mustFinish(job)) {
     startOver(state, row, restart.dueMs, sinceMs);
     return;
   }
-  change(state, row, { restart });
-  if (rows.isClaimed(row)) return;
-  interruptJob(state, row, jobReasons.replaced);
+  change(state, row, { restart, steps: stepsWithInput(job, old) });
+  // Otherwise the new run would never come.
   if (rows.state(row) === 'dead') forgetFailures(state, row, state.timestampMs);
+  else reconsiderWait(state, row);
 }
 
 /** Makes a tuple a new job. It keeps its id and its place. */
@@ -699,7 +742,7 @@ export function startOver(
 ): void {
   const { tuples, jobs } = state;
   const { rows } = tuples;
-  // The keys of steps contain this time, so it must differ from that of an earlier run.
+  // Idempotency keys contain this time, so it must differ from that of an earlier run.
   const hasRun = rows.isClaimed(row) || rows.deliveries(row) > 0;
   rows.setWrittenAt(row, Math.max(sinceMs, hasRun ? rows.writtenAtMs(row) + 1 : 0) as TimestampMs);
   rows.setRevision(row, state.revision);
@@ -729,7 +772,7 @@ export function canRevive(
   { tuples: { rows }, timestampMs }: Pick<JobParts, 'tuples' | 'timestampMs'>,
   row: Row,
 ): boolean {
-  if (rows.leaseEndMs(row) <= timestampMs) return false;
+  if (rows.isExpired(row, timestampMs)) return false;
   if (rows.state(row) === 'dead') return true;
   return rows.state(row) === 'delayed' && rows.failures(row) > 0;
 }
@@ -751,10 +794,10 @@ function forgetFailures(state: JobParts, row: Row, dueMs: number): void {
 // Removal.
 
 /** Removes a tuple that is not handed over. Without a reason, the history does not record it. */
-export function cancelJob(state: JobParts, row: Row, reason: string | undefined): void {
+export function deleteTuple(state: JobParts, row: Row, reason: string | undefined): void {
   forgetTake(state, row);
-  state.eventLog.add('cancelled', state, row);
-  if (reason !== undefined) state.finished.add(row, 'cancelled', reason);
+  state.eventLog.add('deleted', state, row);
+  if (reason !== undefined) state.finished.add(row, 'deleted', reason);
   removeTuple(state, row);
 }
 

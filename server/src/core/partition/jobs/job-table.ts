@@ -2,7 +2,7 @@ import { NumberMap } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { SessionId, SpaceId } from '../../../base/ids.ts';
 import type { Row, TupleRows } from '../store/rows.ts';
-import { isEmpty, type Job, noJob } from './job.ts';
+import { isEmpty, type Job, mayNeedCleanup, noJob } from './job.ts';
 import { bytesOfSteps, bytesOfWait } from './steps.ts';
 
 /**
@@ -22,12 +22,14 @@ const waitBytes = 150;
 const detailBytes = 384;
 const noRows: readonly Row[] = [];
 
+type JobRows = Pick<TupleRows, 'space' | 'state' | 'setOutlastsLease'>;
+
 /**
  * Stores the jobs of a partition, with their indexes and sizes. A tuple that was never claimed has no job,
- * unless it is stopped, has a trace or comes from a schedule.
+ * unless it is cancelled, has a trace or comes from a schedule.
  */
 export class JobTable {
-  readonly #rows: Pick<TupleRows, 'space' | 'state'>;
+  readonly #rows: JobRows;
   readonly #jobs = new NumberMap<Job>();
   /** The size of all steps in each space, in bytes. */
   readonly #steps = new NumberMap<number>();
@@ -43,7 +45,7 @@ export class JobTable {
   #traceCount = 0;
   #bytes = 0;
 
-  constructor(rows: Pick<TupleRows, 'space' | 'state'>) {
+  constructor(rows: JobRows) {
     this.#rows = rows;
   }
 
@@ -131,6 +133,7 @@ export class JobTable {
     const { schedule } = job.origin;
     this.#jobs.set(row, job);
     this.#countBytes(row, job, 1);
+    if (mayNeedCleanup(job)) this.#rows.setOutlastsLease(row, true);
     if (job.claim !== undefined) this.#claimed.add(row);
     if (job.wait?.name && (job.wait.isWoken || job.wait.hasTimedOut)) this.#dueWaits.add(row);
     if (schedule !== undefined) addTo(this.#scheduled, this.#keyOf(row, schedule), row);
@@ -144,6 +147,7 @@ export class JobTable {
     const { schedule } = job.origin;
     this.#jobs.delete(row);
     this.#countBytes(row, job, -1);
+    if (mayNeedCleanup(job)) this.#rows.setOutlastsLease(row, false);
     this.#claimed.delete(row);
     if (job.wait !== undefined) this.#dueWaits.delete(row);
     if (schedule !== undefined) removeFrom(this.#scheduled, this.#keyOf(row, schedule), row);

@@ -88,6 +88,19 @@ export const noJob: Job = {
   origin: {},
 };
 
+/** The step with the tuple that a run began with. It exists once a debounced put has changed that tuple. */
+export const inputStep = 'tuplet/input';
+
+/** Whether a worker has begun or finished a step of the job. It may then hold something. */
+export function hasSteps({ steps }: Job): boolean {
+  return steps.some(({ name }) => name !== inputStep);
+}
+
+/** Whether a job has steps, or its worker wants to know how it ends. Such a job never just expires. */
+export function mayNeedCleanup(job: Job): boolean {
+  return job.rules.canEnd === true || hasSteps(job);
+}
+
 /** Whether a job says nothing that `noJob` does not say. */
 export function isEmpty(job: Job): boolean {
   const { claim, rules, failures, attempts, steps, wait, ending, restart, origin } = job;
@@ -121,7 +134,7 @@ export function savedJob(tuple: TupleId, job: Job): SnapshotJob {
     wait: job.wait,
     redrivenWait: job.redrivenWait,
     isResuming: job.isResuming || undefined,
-    stop: ending && { reason: ending.reason, isEnding: ending.hasBegun, cause: ending.cause },
+    ending,
     restart: job.restart,
     schedule: job.origin.schedule,
     trace: job.origin.trace,
@@ -132,7 +145,7 @@ export function savedJob(tuple: TupleId, job: Job): SnapshotJob {
 export function loadedJob(saved: SnapshotJob): Job {
   const { session, sequence, claimedAtMs, detached: isDetached, loss } = saved;
   const { failuresMax, crashesMax, canEnd, deadlineMs, batch } = saved;
-  const { crashes, reasons, failedAtMs: lastMs, batchMax, stop, schedule, trace } = saved;
+  const { crashes, reasons, failedAtMs: lastMs, batchMax, schedule, trace } = saved;
   const claim: Claim | undefined = claimedAtMs && {
     session: session ?? 0,
     sequence: sequence ?? 0,
@@ -151,11 +164,7 @@ export function loadedJob(saved: SnapshotJob): Job {
     wait: saved.wait,
     redrivenWait: saved.redrivenWait,
     isResuming: saved.isResuming ?? false,
-    ending: stop && {
-      cause: stop.cause,
-      reason: stop.reason,
-      hasBegun: stop.isEnding,
-    },
+    ending: saved.ending,
     restart: saved.restart,
     origin: (schedule ?? trace) === undefined ? noJob.origin : { schedule, trace },
   };

@@ -3,7 +3,7 @@
  * reasons of its workers, so a change needs a new format. Never use the message of an error as one.
  */
 export const jobReasons = {
-  replaced: 'a newer tuple has replaced it',
+  expired: 'the lease of the job has ended',
   deleted: 'a client has deleted its key',
   timedOut: 'the claim has timed out',
   damaged: 'its file was damaged, and no replica had a copy',

@@ -157,6 +157,8 @@ class Page implements PageColumns {
   readonly links = new Uint32Array(2 * pageRows);
   /** See TagCounts. Snapshots do not contain these either. */
   readonly tags = new Uint8Array(pageRows);
+  /** 1 if the row outlasts its lease. Derived from its job. Undefined until a row does. */
+  lasting: Uint8Array | undefined;
   /** The other end of a run of hidden rows (age-list.ts). Undefined until a row is hidden. */
   jumps: Uint32Array | undefined;
   /** Position in the heap of deadlines + 1. Undefined until a row has a deadline. */
@@ -330,14 +332,25 @@ export class TupleRows {
     return this.leaseEndMs(row);
   }
 
-  /** Whether the tuple is ready and its lease ends after the timestamp (semantics 4.25). */
+  /** Whether the tuple is ready and has not expired. */
   visible(row: Row, timestampMs: TimestampMs): boolean {
-    return this.isReady(row) && this.leaseEndMs(row) > timestampMs;
+    return this.isReady(row) && !this.isExpired(row, timestampMs);
   }
 
   /** Whether the tuple only waits for its removal (semantics 4.25). A held one expires when it returns. */
   isExpired(row: Row, timestampMs: TimestampMs): boolean {
-    return this.leaseEndMs(row) <= timestampMs && !this.isHeld(row);
+    return this.leaseEndMs(row) <= timestampMs && !this.isHeld(row) && !this.outlastsLease(row);
+  }
+
+  /** Whether the end of its lease ends its job, instead of removing the tuple (semantics 5.22). */
+  outlastsLease(row: Row): boolean {
+    return this.#page(row).lasting?.[row & pageMask] === 1;
+  }
+
+  setOutlastsLease(row: Row, outlasts: boolean): void {
+    const page = this.#page(row);
+    if (outlasts) page.lasting ??= new Uint8Array(pageRows);
+    if (page.lasting !== undefined) page.lasting[row & pageMask] = Number(outlasts);
   }
 
   /** Creates a row for a tuple with `size` bytes at `place`. */

@@ -54,6 +54,8 @@ const heldCopiesBytesMax = 8 * 1_024 * 1_024;
 export interface RowObserver {
   /** The tuple is new, or has new contents. Or, with `from`, it has left that state. */
   changed(row: Row, from?: TupleState): void;
+  /** The job of a claimed row was cancelled. */
+  interrupted?(row: Row): void;
   /** A ready row has a new lease. */
   renewed?(row: Row): void;
   /**

@@ -233,7 +233,7 @@ export class StateModel {
       reasons,
       crashes: crashes || undefined,
       steps,
-      ...(stop && { stopReason: stop.reason, cause: stop.cause }),
+      ...(stop && { endingReason: stop.reason, cause: stop.cause }),
       ...(tuple.canEnd && { canEnd: true }),
       ...(tuple.restart && { isReplaced: true }),
       ...(failedAtMs !== undefined && { failedAtMs }),

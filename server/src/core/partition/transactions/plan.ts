@@ -2,11 +2,21 @@
  * Works out what the changes of a transaction do to the tuples of a partition, without changing anything. The leader
  * plans to decide and to serve reads, and each replica plans again when it applies the entry (protocol L3).
  */
-import { FieldOffsets, hash32, limits, matching, matchTuple, type Template } from '@tuplet/proto';
+import {
+  equalBytes,
+  FieldOffsets,
+  hash32,
+  limits,
+  matching,
+  matchTuple,
+  reservedTagOf,
+  type Template,
+} from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
 import type {
+  CancelAction,
   ClaimAction,
   Effect,
   IncrementAction,
@@ -14,7 +24,9 @@ import type {
   NewTuple,
   PartChange,
   PutAction,
+  Step,
   StoredRejection,
+  UpdateAction,
 } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
 import type { GridParts } from '../grid/definitions.ts';
@@ -22,13 +34,25 @@ import { incremented } from '../grid/increment.ts';
 import {
   changesKey,
   encodeKey,
+  isLeaving,
   keyExists,
   keyOfTuple,
+  recordText,
   repeatsKey,
+  sharesKey,
   type UniqueKey,
   withOldFields,
 } from '../grid/key-checks.ts';
-import { canBeTaken, claimExists, interruption, waitExists } from '../jobs/job-life.ts';
+import { updated } from '../grid/update.ts';
+import {
+  canBeTaken,
+  claimExists,
+  interruption,
+  isCancellable,
+  mustFinish,
+  stepsWithInput,
+  waitExists,
+} from '../jobs/job-life.ts';
 import { roomBytes, stepsProblem, withStep } from '../jobs/steps.ts';
 import { noRow, type Row } from '../store/rows.ts';
 
@@ -45,10 +69,10 @@ export type Draft = { -readonly [Field in keyof Effect]: Effect[Field] } & {
 /** Why a change cannot be made now. */
 export type Obstacle =
   | { readonly kind: 'veto'; readonly rejection: StoredRejection }
-  /** A client has the tuple. */
+  /** A client has the tuple, or its job is ending. */
   | { readonly kind: 'busy'; readonly tuple: TupleId }
   | { readonly kind: 'locked'; readonly intent: Intent }
-  /** The tuple that the leader has chosen is gone, or no longer matches. */
+  /** The tuple that the leader or a read has chosen is gone, or no longer fits. */
   | { readonly kind: 'stale' };
 
 const stale: Obstacle = { kind: 'stale' };
@@ -119,7 +143,10 @@ export class Plan {
       case 'delete':
         return this.#delete(action.key, position);
       case 'increment':
-        return this.#increment(change, action);
+      case 'update':
+        return this.#changeFields(change, action);
+      case 'cancel':
+        return this.#cancel(action, position);
       case 'take':
         return this.#take(change);
       case 'claim':
@@ -132,7 +159,7 @@ export class Plan {
   #write(tuple: NewTuple, position: number): Obstacle | undefined {
     if (tuple.schedule !== undefined && this.#isUnfinished(tuple.schedule)) return undefined;
     const key = keyOfTuple(this.#state, this.#space, tuple.bytes, false);
-    if (key === undefined) return this.#set(this.#newDraft(noRow, position), 'insert', tuple);
+    if (key === undefined) return this.#insert(tuple, position);
     if ('cause' in key) return veto(key);
     // A schedule has no caller that could handle KEY_EXISTS.
     if (tuple.schedule !== undefined)
@@ -144,30 +171,65 @@ export class Plan {
         ? (this.#claimedByOther(draft) ?? this.#set(draft, 'rewrite', tuple))
         : veto(repeatsKey(key, tuple.bytes));
     const { jobs, tuples } = this.#state;
-    // After a debounced put, the record is no longer the job that was claimed.
-    const isOwnJob =
-      draft.completes && draft.kind === 'none' && jobs.of(draft.row).restart === undefined;
+    if (draft.cancels !== undefined && exists(draft) && draft.kind !== 'debounce')
+      return this.#replace(key, draft, 'debounce', tuple);
+    const isOwnJob = draft.completes && draft.kind === 'none';
+    // A debounced put is newer than the result of the run, so it wins.
+    if (isOwnJob && jobs.of(draft.row).restart !== undefined) return undefined;
     if (!exists(draft) || isOwnJob || this.#isForRead)
       return this.#replace(key, draft, 'rewrite', tuple);
     const state = draft.row === noRow ? 'ready' : tuples.rows.state(draft.row);
-    return veto(keyExists(key, tuple.bytes, state, 'key-exists'));
+    return this.#leaving(draft) ?? veto(keyExists(key, tuple.bytes, state, 'key-exists'));
+  }
+
+  /** Semantics 7.17: a short tuple without a unique key keeps the last fields of the one that it succeeds. */
+  #insert(tuple: NewTuple, position: number): Obstacle | undefined {
+    const draft = this.#newDraft(noRow, position);
+    const { fields } = this.#state.definitions.ofTuple(this.#space, tuple.bytes) ?? {};
+    if (fields === undefined || offsets.scan(tuple.bytes).arity >= fields.arity)
+      return this.#set(draft, 'insert', tuple);
+    const [bytes = tuple.bytes, ...others] = this.#predecessorsOf(tuple.bytes).map((old) =>
+      withOldFields(tuple.bytes, old),
+    );
+    if (others.some((each) => !equalBytes(each, 0, each.length, bytes, 0, bytes.length)))
+      return veto(rejected('kept-ambiguous', recordText(this.#state, this.#space, tuple.bytes)));
+    return this.#setLonger(draft, 'insert', tuple, bytes);
+  }
+
+  /** The tuples with the same tag and key that the transaction has completed or taken. */
+  #predecessorsOf(tuple: Uint8Array): Uint8Array[] {
+    const removed = this.drafts.filter(({ completes, isTaken }) => completes || isTaken);
+    const all = removed.map(({ row }) => this.#state.tuples.bytesOf(row));
+    for (const { length } of all) matching.bytes += length + tuple.length;
+    return all.filter((old) => sharesKey(this.#state, this.#space, tuple, old));
   }
 
   /** Semantics 11.4. */
   #isUnfinished(schedule: string): boolean {
     const { tuples, jobs, timestampMs } = this.#state;
     return [...jobs.scheduledBy(this.#space, schedule)].some(
-      (row) => tuples.rows.state(row) !== 'dead' && tuples.rows.leaseEndMs(row) > timestampMs,
+      (row) =>
+        tuples.rows.state(row) !== 'dead' &&
+        (tuples.rows.leaseEndMs(row) > timestampMs || tuples.rows.outlastsLease(row)),
     );
   }
 
   #put(key: UniqueKey, put: PutAction, position: number): Obstacle | undefined {
     const draft = this.#draftWithKey(key, position);
     if (!('row' in draft)) return draft;
-    if (!put.restarts)
-      return this.#claimedByOther(draft) ?? this.#replace(key, draft, 'put', put.tuple);
-    draft.delayMsMax = put.delayMsMax;
-    return this.#replace(key, draft, 'debounce', put.tuple);
+    if (put.restarts) {
+      draft.delayMsMax = put.delayMsMax;
+      return this.#replace(key, draft, 'debounce', put.tuple);
+    }
+    if (draft.cancels !== undefined && draft.kind !== 'debounce')
+      return veto(rejected('cancels-own'));
+    // It keeps the times that an earlier change has set.
+    const earlier = draft.contents;
+    const tuple = earlier
+      ? { ...put.tuple, leaseMs: put.tuple.leaseMs ?? earlier.leaseMs, delayMs: earlier.delayMs }
+      : put.tuple;
+    const obstacle = this.#claimedByOther(draft) ?? this.#leaving(draft);
+    return obstacle ?? this.#replace(key, draft, 'put', tuple);
   }
 
   #delete(tagAndKey: Uint8Array, position: number): Obstacle | undefined {
@@ -179,22 +241,43 @@ export class Plan {
     return this.#claimedByOther(draft) ?? remove(draft);
   }
 
-  #increment(
-    change: PartChange,
-    { template, field, delta }: IncrementAction,
-  ): Obstacle | undefined {
+  #changeFields(change: PartChange, action: IncrementAction | UpdateAction): Obstacle | undefined {
     const draft = this.#chosen(change);
     if (!('row' in draft)) return draft;
-    if (!this.matches(draft, template)) return stale;
+    if (!this.matches(draft, action.template)) return stale;
     const { tuples } = this.#state;
     const { row, contents } = draft;
     const old = contents?.bytes ?? tuples.bytesOf(row);
+    const reserved = reservedTagOf(old, offsets.scan(old));
+    if (reserved !== undefined) return veto(rejected('reserved-tag', reserved));
     const { fields } = this.#state.definitions.ofTuple(this.#space, old) ?? {};
-    const sum = incremented(old, field, delta, fields);
-    if ('cause' in sum) return veto(sum);
-    if (changesKey(this.#state, this.#space, old, sum.bytes)) return veto(rejected('other-key'));
-    const next = { ...(contents ?? { slot: tuples.rows.slot(row), leaseMs: undefined }), ...sum };
-    return this.#claimedByOther(draft) ?? this.#set(draft, 'increment', next);
+    const changed =
+      action.kind === 'update'
+        ? updated(old, action, fields)
+        : incremented(old, action.field, action.delta, fields);
+    if ('cause' in changed) return veto(changed);
+    if (changesKey(this.#state, this.#space, old, changed.bytes))
+      return veto(rejected('other-key'));
+    const next = {
+      ...(contents ?? { slot: tuples.rows.slot(row), leaseMs: undefined }),
+      ...changed,
+    };
+    const kind = action.kind === 'update' ? 'put' : 'increment';
+    return this.#claimedByOther(draft) ?? this.#set(draft, kind, next);
+  }
+
+  #cancel({ job, reason }: CancelAction, position: number): Obstacle | undefined {
+    const { tuples, jobs, timestampMs } = this.#state;
+    const row = tuples.rowIn(this.#space, job);
+    if (row === noRow || tuples.rows.isExpired(row, timestampMs)) return undefined;
+    const draft = this.#draftWithRow(row, position);
+    if (!('row' in draft)) return draft;
+    if (draft.completes || strength[draft.kind] > strength.put)
+      return veto(rejected('cancels-own'));
+    // Another call has cancelled it since the read, and only one of them may refund it.
+    if (!isCancellable(jobs.of(row))) return stale;
+    draft.cancels = reason;
+    return undefined;
   }
 
   #take(change: PartChange): Obstacle | undefined {
@@ -220,7 +303,7 @@ export class Plan {
     const draft = this.#draftWithRow(row, position);
     if (!('row' in draft)) return draft;
     if (interruption(state, row, state.timestampMs) !== undefined)
-      return veto(rejected('job-stopped'));
+      return veto(rejected('job-ending'));
     if (step === undefined) {
       draft.completes = true;
       return undefined;
@@ -246,7 +329,15 @@ export class Plan {
     const old = exists(draft) ? draft : this.#taken?.get(draft);
     if (!isShort || old === undefined) return this.#set(draft, kind, tuple);
     const oldBytes = old.contents?.bytes ?? this.#state.tuples.bytesOf(old.row);
-    const bytes = withOldFields(tuple.bytes, oldBytes);
+    return this.#setLonger(draft, kind, tuple, withOldFields(tuple.bytes, oldBytes));
+  }
+
+  #setLonger(
+    draft: Draft,
+    kind: Effect['kind'],
+    tuple: NewTuple,
+    bytes: Uint8Array,
+  ): Obstacle | undefined {
     matching.bytes += bytes.length;
     return bytes.length > limits.tupleBytesMax
       ? veto(rejected('kept-too-large', bytes.length, limits.tupleBytesMax))
@@ -259,11 +350,27 @@ export class Plan {
     else if (draft.kind === 'remove' || draft.kind === 'rewrite') draft.kind = 'rewrite';
     else if (strength[kind] > strength[draft.kind]) draft.kind = kind;
     draft.contents = contents;
-    const { steps } = this.#state.jobs.of(draft.row);
-    const keepsSteps = steps.length > 0 && !draft.completes && draft.kind !== 'rewrite';
-    return keepsSteps && roomBytes(contents.bytes.length, steps) < 0
+    const steps = this.#stepsAfter(draft);
+    return steps.length > 0 && roomBytes(contents.bytes.length, steps) < 0
       ? veto(rejected('job-too-large'))
       : undefined;
+  }
+
+  /** The steps that the job of a draft keeps beside its new contents. */
+  #stepsAfter({ row, kind, completes, cancels }: Draft): readonly Step[] {
+    if (row === noRow || completes || kind === 'rewrite') return [];
+    const { tuples, jobs } = this.#state;
+    const job = jobs.of(row);
+    if (kind !== 'debounce') return job.steps;
+    const finishes = tuples.rows.isClaimed(row) || mustFinish(job) || cancels !== undefined;
+    return finishes ? stepsWithInput(job, tuples.bytesOf(row)) : [];
+  }
+
+  /** See `isLeaving`. The claim that ends the job can change it. */
+  #leaving({ row, tuple, kind, completes, step }: Draft): Obstacle | undefined {
+    if (tuple === undefined || completes || step !== undefined || this.#isForRead) return undefined;
+    const isUnchanged = strength[kind] <= strength.put;
+    return isUnchanged && isLeaving(this.#state, row) ? { kind: 'busy', tuple } : undefined;
   }
 
   #claimedByOther({ row, tuple, completes, step }: Draft): Obstacle | undefined {

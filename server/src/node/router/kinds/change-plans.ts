@@ -78,9 +78,8 @@ function cancelOrRenew(
   if (isFailure(holders)) return holders;
   if (kind === 'renew')
     return planFor(space, holders, { kind, space: space.id, tuple, leaseMs: request.leaseMs });
-  const { reason, stop } = request;
-  const why = { ...(reason !== undefined && { reason }), ...(stop !== undefined && { stop }) };
-  return planFor(space, holders, { kind, space: space.id, tuple, ...why });
+  const { reason, deletes } = request;
+  return planFor(space, holders, { kind, space: space.id, tuple, reason, deletes });
 }
 
 /** Y5: each partition that can have one of the claims gets the whole request. Usually there is one. */
@@ -203,4 +202,4 @@ function answerForOne(answer: Settled, outcome: SettleItem['outcome']['kind']): 
   return isLost ? claimLost : answer;
 }
 
-const jobStopped: Failure = describeRejection(rejected('job-stopped'));
+const jobStopped: Failure = describeRejection(rejected('job-ending'));

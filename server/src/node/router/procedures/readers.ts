@@ -86,7 +86,7 @@ export function* removeReader(space: RoutedSpace, name: string): Procedure {
 /** With an id, leaves the events of a reader that a program has created again meanwhile. */
 function* removeEvents(space: RoutedSpace, name: string, id: number | undefined): Procedure<void> {
   const events = eventsOf(space, name, id);
-  const change = { kind: 'cancel', reason: `reader ${name} was removed` } as const;
+  const change = { kind: 'delete', reason: `reader ${name} was removed` } as const;
   yield* ask({ kind: 'change-jobs', ...events, change, waitMs: Number.POSITIVE_INFINITY });
 }
 

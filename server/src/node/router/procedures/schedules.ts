@@ -160,6 +160,7 @@ function* remove(named: Named, numbers: MatcherSpec): Procedure<boolean> {
         operation: undefined,
         tuple: stored.id,
         reason,
+        deletes: true,
       });
   }
 }

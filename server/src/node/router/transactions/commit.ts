@@ -210,9 +210,9 @@ function confirmVeto(
   askFrom(0);
 }
 
-/** A commit reports a cancelled tuple as CLAIM_LOST. Only WatchClaim gives the exact reason. */
+/** A commit reports a deleted tuple as CLAIM_LOST. Only WatchClaim gives the exact reason. */
 function asClaimError(failure: Failure): Failure {
-  return failure.reason === 'TUPLE_CANCELLED' ? { ...failure, reason: 'CLAIM_LOST' } : failure;
+  return failure.reason === 'TUPLE_DELETED' ? { ...failure, reason: 'CLAIM_LOST' } : failure;
 }
 
 /** How an error names a change. */

@@ -1,10 +1,10 @@
 /** Checks the changes of a transaction, and divides them and its reads among their partitions. */
-import { canonicalValue, decodeValue, isProblem, numberOf } from '@tuplet/proto';
+import { canonicalValue, decodeValue, isProblem, numberOf, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
-import type { PartitionId, TupleId } from '../../../base/ids.ts';
+import { addedCounter, counterOf, type PartitionId, type TupleId } from '../../../base/ids.ts';
 import { numberBytesMax } from '../../../core/partition/grid/increment.ts';
 import type { RequestedPart } from '../../../schema/gen/coordination.ts';
-import type { Action, PartChange, ReadId } from '../../../schema/gen/log.ts';
+import type { Action, FieldValue, PartChange, ReadId } from '../../../schema/gen/log.ts';
 import { describeRejection, rejected } from '../../../schema/rejections.ts';
 import { type Failure, invalid, isFailure } from '../failure.ts';
 import type { RequestedChange, RequestedTransaction } from '../request.ts';
@@ -28,13 +28,16 @@ interface GrowingPart extends RequestedPart {
  */
 const homeRanks: Record<Action['kind'], number> = {
   increment: 4,
+  update: 4,
   put: 3,
   write: 3,
   delete: 2,
+  cancel: 2,
   take: 1,
   claim: 1,
 };
 
+const changesTag = 'field 0 is the tag and cannot change; take the tuple and write a new one';
 const namedTwice = 'an earlier change has the same claim; use `tx.complete` only for other claims';
 
 /** Returns the parts, beginning with that of the home, or why a change is invalid. */
@@ -95,6 +98,16 @@ function place(
     }
     case 'increment':
       return placeIncrement(space, change, `${field}.increment`);
+    case 'update':
+      return placeUpdate(space, change, `${field}.update`);
+    case 'cancel': {
+      if (counterOf(change.job) >= addedCounter)
+        return { ...describeRejection(rejected('cancels-own')), field };
+      const holders = space.holdersOfTuple(change.job, `${field}.cancel.tuple_id`);
+      return isFailure(holders)
+        ? holders
+        : holders.map((partition) => ({ partition, action: change }));
+    }
     case 'take':
       return (
         space.rejectionOfReads(change.reads, `${field}.take`) ??
@@ -124,30 +137,49 @@ function placeIncrement(
   path: string,
 ): readonly Placed[] | Failure {
   const { field, willWait } = change;
-  // Copy the template, because the partition may decide later.
-  const target = space.target(change.template.slice(), `${path}.template`);
-  if (isFailure(target)) return target;
-  if (target.slot === undefined)
-    return { ...describeRejection(rejected('open-key')), field: `${path}.template` };
-  if (field === 0) {
-    const message = 'field 0 is the tag and cannot change; take the tuple and write a new one';
-    return invalid('ROUTE_CHANGES', `${path}.field`, message);
-  }
+  const guard = placeGuard(space, change.template, path);
+  if (isFailure(guard)) return guard;
+  if (field === 0) return invalid('ROUTE_CHANGES', `${path}.field`, changesTag);
   const delta = canonicalValue(change.delta);
   if (isProblem(delta)) return rejectedArgument(delta, `${path}.delta`);
   if (delta.length > numberBytesMax || numberOf(decodeValue(delta)) === undefined)
     return invalid('FIELD_MISMATCH', `${path}.delta`, 'delta must be an int or a float');
-  const partition = present(target.partitions[0], 'a pinned template must have a partition');
+  const { partition, template } = guard;
   return [
-    {
-      partition,
-      action: {
-        kind: 'increment',
-        template: target.template,
-        field,
-        delta: delta.slice(),
-        willWait,
-      },
-    },
+    { partition, action: { kind: 'increment', template, field, delta: delta.slice(), willWait } },
   ];
+}
+
+function placeUpdate(
+  space: RoutedSpace,
+  change: Extract<RequestedChange, { readonly kind: 'update' }>,
+  path: string,
+): readonly Placed[] | Failure {
+  const guard = placeGuard(space, change.template, path);
+  if (isFailure(guard)) return guard;
+  const fields: FieldValue[] = [];
+  for (const [at, { field, value: given }] of change.fields.entries()) {
+    if (field === 0) return invalid('ROUTE_CHANGES', `${path}.fields[${at}]`, changesTag);
+    const value = canonicalValue(given);
+    if (isProblem(value)) return rejectedArgument(value, `${path}.fields[${at}].value`);
+    fields.push({ field, value: value.slice() });
+  }
+  const { partition, template } = guard;
+  const { tupleBytesMax } = space.record.settings;
+  return [{ partition, action: { kind: 'update', template, fields, tupleBytesMax } }];
+}
+
+/** Compiles the template of an increment or an update, which must be pinned. */
+function placeGuard(
+  space: RoutedSpace,
+  template: Uint8Array,
+  path: string,
+): { readonly partition: PartitionId; readonly template: Template } | Failure {
+  // Copy the template, because the partition may decide later.
+  const target = space.target(template.slice(), `${path}.template`);
+  if (isFailure(target)) return target;
+  if (target.slot === undefined)
+    return { ...describeRejection(rejected('open-key')), field: `${path}.template` };
+  const partition = present(target.partitions[0], 'a pinned template must have a partition');
+  return { partition, template: target.template };
 }

@@ -87,14 +87,15 @@ export class TransactionRead {
 
   /** What the message to a partition says about the transaction. */
   readingIn(partition: PartitionId): Reading {
-    const { changes = [] } = this.#parts.find((part) => part.partition === partition) ?? {};
-    return { ...this.#reading, changes: changes.filter((change) => this.#canAffect(change)) };
+    const { changes = [], reads } = this.#parts.find((part) => part.partition === partition) ?? {};
+    const relevant = changes.filter((change) => this.#canAffect(change));
+    return { ...this.#reading, changes: relevant, ...(reads?.length && { earlier: reads }) };
   }
 
-  /** A read depends on all that the increments before it can change, so it only gets those that matter. */
+  /** A read depends on all that the increments and updates before it can change, so it only gets those that matter. */
   #canAffect({ action }: PartChange): boolean {
-    if (action.kind !== 'increment') return action.kind !== 'claim';
-    return this.#sharesSlot(action.template);
+    if ('template' in action) return this.#sharesSlot(action.template);
+    return action.kind !== 'claim' && action.kind !== 'cancel';
   }
 
   #sharesSlot(template: Template): boolean {

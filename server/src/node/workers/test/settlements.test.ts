@@ -144,7 +144,7 @@ for (const reason of ['CONFLICT', 'CONDITION_FAILED', 'KEY_EXISTS', 'TUPLE_BUSY'
 test('the node releases a job whose completion finds it stopped [5.26]', (t) => {
   const { calls, settlements, complete } = start();
   complete(write);
-  calls[0]?.answer({ reason: 'TUPLE_STOPPED', message: '', field: 'transaction.changes[0]' });
+  calls[0]?.answer({ reason: 'JOB_CANCELLED', message: '', field: 'transaction.changes[0]' });
   settlements.flush();
   t.like(calls[1]?.request, {
     kind: 'settle',

@@ -55,7 +55,7 @@ function cancel(group: TestingPartition, tuple: TupleId): void {
   group.settle();
 }
 
-const cancelled = { call: 40, reason: 'TUPLE_CANCELLED', message: 'no' } as const;
+const cancelled = { call: 40, reason: 'TUPLE_DELETED', message: 'no' } as const;
 
 test('a request about a claim is answered when the claim has ended [5.18]', (t) => {
   const { group, tuple } = withClaim();
@@ -122,8 +122,8 @@ test('while memory is full, workers still learn about the end of their claims [5
   t.deepEqual(
     group.take('rejected').map(({ call, reason }) => [call, reason]),
     [
-      [41, 'TUPLE_CANCELLED'],
-      [42, 'TUPLE_CANCELLED'],
+      [41, 'TUPLE_DELETED'],
+      [42, 'TUPLE_DELETED'],
     ],
   );
 });

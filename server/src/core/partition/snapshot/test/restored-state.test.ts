@@ -168,7 +168,7 @@ test('a job of a restored space is still stopped [5.26]', (t) => {
   const tuple = before.write('job');
   before.do({ kind: 'cancel', operation: undefined, space: home, tuple, stop: 'enough' });
   const { state } = restored(chunksOf(before.state));
-  t.is(described(state, state.tuples.rowOf(tuple)).job?.stopReason, 'enough');
+  t.is(described(state, state.tuples.rowOf(tuple)).job?.endingReason, 'enough');
 });
 
 test('a trace survives a restore and counts towards quotas [5.30]', (t) => {

@@ -107,7 +107,7 @@ public final class Batch<T extends Record> {
       return false;
     }
     boolean isNew = claim.loss.complete(why);
-    boolean isLost = !why.reason().equals("TUPLE_STOPPED") && lost.add(version);
+    boolean isLost = !why.reason().equals("JOB_CANCELLED") && lost.add(version);
     if (isNew || isLost) interruptIfOver();
     return isLost && claims.stream().allMatch(c -> c.hasOutcome() || lost.contains(c.version));
   }
@@ -190,7 +190,7 @@ public final class Batch<T extends Record> {
   /** Reports that results were not written, unless a client has asked for that. */
   private void reject(Claim<T> claim, Throwable why) {
     // With an unknown outcome, they have probably been written.
-    if (!TupletException.has(why, "TUPLE_CANCELLED", "TUPLE_STOPPED", "OUTCOME_UNKNOWN"))
+    if (!TupletException.has(why, "TUPLE_DELETED", "JOB_CANCELLED", "OUTCOME_UNKNOWN"))
       claim.worker.failed(why, claim);
   }
 }

@@ -171,7 +171,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /**
    * Returns why the claim was lost, if it was. Its results are then rejected. The reason is usually
-   * {@code CLAIM_LOST}, {@code TUPLE_CANCELLED} or {@code TUPLE_STOPPED}.
+   * {@code CLAIM_LOST}, {@code TUPLE_DELETED} or {@code JOB_CANCELLED}.
    */
   public Optional<TupletException> lost() {
     return Optional.ofNullable(loss.getNow(null));
@@ -509,7 +509,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
         .exceptionallyCompose(
             error -> {
               var failed = CompletableFuture.<Void>failedFuture(error);
-              if (!isOwn(Failure.unwrap(error), "TUPLE_STOPPED")) return failed;
+              if (!isOwn(Failure.unwrap(error), "JOB_CANCELLED")) return failed;
               var release = Settlement.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
               var released = settle(release.setClaim(version).build());
               return released.exceptionally(lost -> null).thenCompose(nothing -> failed);
@@ -524,8 +524,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
   private void learn(Throwable error) {
     var cause = Failure.unwrap(error);
     if (TupletException.has(cause, "TUPLE_BUSY")) isContended = true;
-    boolean isGone = isOwn(cause, "CLAIM_LOST", "TUPLE_CANCELLED", "SPACE_NOT_FOUND");
-    if (isGone || isOwn(cause, "TUPLE_STOPPED")) loss.complete((TupletException) cause);
+    boolean isGone = isOwn(cause, "CLAIM_LOST", "TUPLE_DELETED", "SPACE_NOT_FOUND");
+    if (isGone || isOwn(cause, "JOB_CANCELLED")) loss.complete((TupletException) cause);
     if (isGone) ended.complete(null);
   }
 

@@ -55,7 +55,7 @@ class WorkerTest extends ServerTestBase {
     var claim = space.claim(template);
     space.jobs().stop(template, "no longer needed");
     claim.loss.get();
-    fails("TUPLE_STOPPED", () -> claim.complete(List.of()));
+    fails("JOB_CANCELLED", () -> claim.complete(List.of()));
     until(() -> space.count(template, State.CLAIMED) == 0);
   }
 

@@ -1,0 +1,65 @@
+/** Knows whether the running code belongs to a transaction or a handler, and rejects the calls that it must not make. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { errorFor, type TupletError } from '../error.ts';
+import type { Location } from '../grpc/address.ts';
+import { warnOnce } from '../warn-once.ts';
+import type { Method } from './caller.ts';
+
+/** The client and the space of a call. */
+export interface Target {
+  readonly host: { readonly location: Location };
+  readonly spaceName: string;
+}
+
+/** A run of a transaction's function. */
+export const transactionScope: AsyncLocalStorage<{
+  readonly target: Target;
+  readonly run: { readonly isRunning: boolean };
+}> = new AsyncLocalStorage();
+
+/** A run of a worker's handler. */
+export interface HandlerScope {
+  /** Set from when its job begins to wait until the handler has ended. Returns the error for a call. */
+  fence?: (() => TupletError) | undefined;
+}
+export const handlerScope: AsyncLocalStorage<HandlerScope> = new AsyncLocalStorage();
+
+/** Throws if a method of a space must not be called here. */
+export function checkScope(method: Method, { host, spaceName }: Target): void {
+  const { target, run } = transactionScope.getStore() ?? {};
+  if (
+    run?.isRunning &&
+    target?.spaceName === spaceName &&
+    target.host.location.name === host.location.name
+  ) {
+    const message = `space.${method.name} was called inside a transaction, but is not a part of it; use \`tx\`, or move the call out of the function`;
+    if (target.host === host || host.location.isFolder) throw errorFor('REQUEST_INVALID', message);
+    // Tests provoke a conflict with a second client.
+    warnOnce(message);
+  }
+  const fence = handlerScope.getStore()?.fence;
+  if (fence !== undefined) throw fence();
+}
+
+/** Throws if a method of a claim is called inside a transaction. It would take effect even if that run is discarded. */
+export function checkOutsideTransaction({ name }: Method): void {
+  if (!transactionScope.getStore()?.run.isRunning) return;
+  const message = `claim.${name.replace('claim.', '')} was called inside a transaction, but is not a part of it; call it before or after the transaction`;
+  throw errorFor('REQUEST_INVALID', message);
+}
+
+/**
+ * Like `promise`, but if it rejects to end discarded code, that is no unhandled rejection: the code may have ended before
+ * it awaits the promise. `replacement` returns that error, or undefined for an ordinary one.
+ */
+export function unwinding<Result>(
+  promise: Promise<Result>,
+  replacement: () => TupletError | undefined,
+): Promise<Result> {
+  const returned: Promise<Result> = promise.catch((error) => {
+    const ending = replacement();
+    if (ending !== undefined) returned.catch(() => {});
+    throw ending ?? error;
+  });
+  return returned;
+}

@@ -1,0 +1,26 @@
+/** Finds the tuples that the function of `Claim.complete` returns, so that none is silently dropped. */
+import { errorFor } from '../error.ts';
+import { metaOf } from '../tuples/answers.ts';
+import { namingOf } from '../tuples/naming.ts';
+
+/**
+ * Returns a list of new tuples as it is, and undefined for a value that is meant for the caller. Throws if it could be
+ * either.
+ */
+export function resultsIn(returned: unknown): readonly unknown[] | undefined {
+  if (!isTuple(returned) || wasRead(returned)) return undefined;
+  if (Array.isArray(returned) && returned.length === 0) return undefined;
+  if (Array.isArray(returned) && returned.every((each) => isTuple(each) && !wasRead(each)))
+    return returned;
+  const message =
+    'its function can return a list of new tuples to write, but has returned a single tuple, another list, or tuples that it has read; write them with tx.write, or return them in an object';
+  throw errorFor('REQUEST_INVALID', message);
+}
+
+function isTuple(value: unknown): boolean {
+  return Array.isArray(value) || namingOf(value) !== undefined;
+}
+
+function wasRead(tuple: unknown): boolean {
+  return metaOf(tuple as unknown[]) !== undefined;
+}

@@ -1,0 +1,61 @@
+/**
+ * Stores the results of steps so that they come back as they were. A Date, a small bigint and a tuple with named fields
+ * would come back as a Timestamp, a number and a record, so each is wrapped in a record that names its type.
+ */
+import { isDate } from 'node:util/types';
+import { decodeValue, limits, type Timestamp } from '@tuplet/proto';
+import { checked, valueBytes } from '../calls/request-fields.ts';
+import { Naming, namingOf } from '../tuples/naming.ts';
+import { fromStored, type Value } from '../tuples/value.ts';
+
+const date = 'tuplet/date';
+const bigint = 'tuplet/bigint';
+const tuple = 'tuplet/tuple';
+const names = 'tuplet/names';
+
+/** Throws a TupletError if the result cannot be stored. */
+export function encodeResult(result: unknown): Uint8Array | undefined {
+  return result === undefined ? undefined : checked(() => valueBytes(wrapped(result, 0)));
+}
+
+/** The first attempt also decodes its result, so that it sees the same one as a retry. */
+export function decodeResult(bytes: Uint8Array | undefined): unknown {
+  return bytes && restored(fromStored(decodeValue(bytes)));
+}
+
+/** The result of a stored step, as its function has returned it. */
+export function restored(value: Value | undefined): unknown {
+  if (Array.isArray(value)) return value.map(restored);
+  if (!isRecord(value)) return value;
+  if (date in value) return (value[date] as Timestamp).toDate();
+  if (bigint in value) return BigInt(value[bigint] as number);
+  if (!(tuple in value)) return mapValues(value, (each) => restored(each as Value));
+  const values = restored(value[tuple] as Value) as Value[];
+  const fields = (value[names] as string[]).map(
+    (name) => ({ name, kind: 'any', nullable: true }) as const,
+  );
+  return new Naming(values[0] ?? null, fields).convert(values);
+}
+
+/** Leaves the errors to the encoder, also that of a value which contains itself. */
+function wrapped(value: unknown, depth: number): unknown {
+  if (typeof value === 'bigint') return { [bigint]: value };
+  if (typeof value !== 'object' || value === null || depth > limits.valueDepthMax) return value;
+  if (isDate(value)) return { [date]: value };
+  const inner = (each: unknown): unknown => wrapped(each, depth + 1);
+  const naming = namingOf(value);
+  if (naming !== undefined)
+    return { [tuple]: naming.toList(value).map(inner), [names]: naming.names };
+  if (Array.isArray(value)) return value.map(inner);
+  return isRecord(value) ? mapValues(value, inner) : value;
+}
+
+/** Whether a value is a plain object of any realm. */
+function isRecord(value: unknown): value is Record<string, unknown> {
+  if (typeof value !== 'object' || value === null) return false;
+  return Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
+}
+
+function mapValues(record: Record<string, unknown>, map: (value: unknown) => unknown): object {
+  return Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value)]));
+}

@@ -1,0 +1,60 @@
+/**
+ * Ends the handler of a job that has begun to wait (decision 0034). The call rejects, so that `finally` blocks run. A
+ * `catch` block can then change nothing in the space, and if it may have acted elsewhere, the program gets a warning.
+ */
+import { setImmediate } from 'node:timers';
+import { errorFor, type TupletError } from '../error.ts';
+import { warnOnce } from '../warn-once.ts';
+
+export class Suspension {
+  /** The error that the handler gets. */
+  readonly error: TupletError;
+  readonly #method: string;
+  /** Whether the program has looked at the reason, as a `catch` block that rethrows it does. */
+  #isRecognized = false;
+  /** Whether the handler has tried to go on. */
+  #hasCalled = false;
+  /** Whether the handler has waited for I/O since. */
+  #isSlow = false;
+
+  /** `method` is the one that the handler has called. */
+  constructor(method: string) {
+    this.#method = method.replace('claim.', '');
+    this.error = suspended().during(method);
+    Object.defineProperty(this.error, 'reason', {
+      get: () => {
+        this.#isRecognized = true;
+        return 'JOB_SUSPENDED';
+      },
+    });
+    setImmediate(() => {
+      this.#isSlow = true;
+    });
+  }
+
+  /** The error for a later call of the handler. */
+  refusal(): TupletError {
+    this.#hasCalled = true;
+    return suspended();
+  }
+
+  /** Call it when the handler has ended. `thrown` is undefined if it has returned. */
+  handlerEnded(handler: unknown, thrown: unknown): void {
+    const mayHaveActed = !this.#isRecognized && (this.#isSlow || catches(handler, this.#method));
+    if (thrown === this.error && !this.#hasCalled && !mayHaveActed) return;
+    warnOnce(
+      `a handler has continued after its job began to wait in claim.${this.#method}, although the job has not failed\nIts results and its calls of the space were ignored, but other effects were not. Await each wait, and begin each catch block around one with: if (error.reason === 'JOB_SUSPENDED') throw error`,
+    );
+  }
+}
+
+export function suspended(): TupletError {
+  const message = 'the job waits, and its handler will run again; rethrow this error';
+  return errorFor('JOB_SUSPENDED', message);
+}
+
+/** A `catch` block that rethrows at once looks like `finally` at run time, so only the source can tell. */
+function catches(handler: unknown, method: string): boolean {
+  const [before = '', ...after] = String(handler).split(`.${method}(`);
+  return /\btry\b/.test([before, ...after.slice(0, -1)].join()) && /\bcatch\b/.test(after.join());
+}
