@@ -22,6 +22,13 @@ import { Reader, WireType } from './wire.ts';
 const alternativesMax = 8;
 /** Values of an `any_of` matcher (semantics 2.1). */
 const anyOfValuesMax = 256;
+/** Matchers of a `contains` (semantics 2.15). Its values are searched like those of an `any_of`. */
+const containsMatchersMax = anyOfValuesMax;
+/**
+ * Passes of a template over a tuple (semantics 2.16). A comparison cannot always pause, so `contains`
+ * must not make it longer than the largest union does.
+ */
+const passesMax = alternativesMax;
 /**
  * Total number of matchers and `any_of` values in a template, including nested ones. Enough for a
  * pattern with 256 values at every position. Keeps a compiled template within a few MiB.
@@ -46,6 +53,7 @@ const nestedNames: ReadonlyMap<number, string> = new Map([
   [MatcherField.LIST, '.list'],
   [MatcherField.RECORD, '.record'],
   [MatcherField.LIST_OF, '.list_of'],
+  [MatcherField.CONTAINS, '.contains'],
 ]);
 
 /**
@@ -100,7 +108,12 @@ class Compiler extends Reader {
     if (alternatives.length === 0) throw rejectAlternatives('0');
     // Copy the arrays to their exact size: templates may wait for long, and an array that grew by
     // `push` has room for 17 items.
-    return new Template({ bytes, start, end }, alternatives.slice(), prefersFirst);
+    const template = new Template({ bytes, start, end }, alternatives.slice(), prefersFirst);
+    if (template.passes > passesMax) {
+      const message = `template needs ${template.passes} passes over a list, limit ${passesMax}; in contains, use plain values instead of matchers`;
+      throw reject('TEMPLATE_TOO_LARGE', message, passesMax);
+    }
+    return template;
   }
 
   /** The path of the message that is being read, for errors. */
@@ -199,6 +212,8 @@ class Compiler extends Reader {
         return this.#record(depth + 1);
       case MatcherField.LIST_OF:
         return { kind: 'list-of', matcher: this.#matcher(depth + 1) };
+      case MatcherField.CONTAINS:
+        return this.#contains(depth + 1);
       default:
         return this.#any();
     }
@@ -283,6 +298,26 @@ class Compiler extends Reader {
     return compileAnyOf(values, { bytes, start, end });
   }
 
+  #contains(depth: number): CompiledMatcher {
+    const matchers: CompiledMatcher[] = [];
+    while (this.position < this.end) {
+      const tag = this.tag();
+      if (tag !== 0x0a) throw unexpected(tag, false, 'contains');
+      if (matchers.length === containsMatchersMax) {
+        const message = `contains has more than ${containsMatchersMax} matchers`;
+        throw reject('TEMPLATE_INVALID', message, containsMatchersMax);
+      }
+      const outer = this.#enter('.matchers', matchers.length);
+      matchers.push(this.#matcher(depth));
+      this.#leave(outer);
+    }
+    const keys = sortedKeys(matchers.filter((each) => each.kind === 'actual')).filter(
+      (key, at, all) => at === 0 || compareKeys(key, all[at - 1] as Uint8Array) !== 0,
+    );
+    const others = matchers.filter((each) => each.kind !== 'actual');
+    return { kind: 'contains', matchers, keys, others };
+  }
+
   #record(depth: number): CompiledMatcher {
     const entries: CompiledEntry[] = [];
     while (this.position < this.end) {
@@ -356,12 +391,19 @@ function rejectAnyOf(count: string): DecodeError {
 
 /** Stores the values as sorted keys, so that a lookup needs at most eight comparisons. */
 function compileAnyOf(values: readonly Run[], encoded: Run): CompiledMatcher {
-  const keys = values.map((run) => keyOfStored(run.bytes, run.start, run.end));
-  keys.sort((a, b) => compareBytes(a, 0, a.length, b, 0, b.length));
+  const keys = sortedKeys(values);
   const first = keys[0] as Uint8Array;
   const last = keys[keys.length - 1] as Uint8Array;
   const isOne = equalBytes(first, 0, first.length, last, 0, last.length);
   return { kind: 'any-of', keys, only: isOne ? (values[0] as Run) : null, values: encoded };
+}
+
+function sortedKeys(values: readonly Run[]): Uint8Array[] {
+  return values.map((run) => keyOfStored(run.bytes, run.start, run.end)).sort(compareKeys);
+}
+
+function compareKeys(a: Uint8Array, b: Uint8Array): number {
+  return compareBytes(a, 0, a.length, b, 0, b.length);
 }
 
 function sortEntries(entries: CompiledEntry[]): readonly CompiledEntry[] {

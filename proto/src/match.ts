@@ -27,8 +27,8 @@ const elementBytes = 32;
 
 /**
  * True if a template matches a canonical tuple whose fields are in `offsets`. Reads only the fields
- * that the template restricts. Each alternative compares every value of the tuple with at most one
- * matcher, even inside lists and records.
+ * that the template restricts. Reads each value at most `template.passes` times, even inside lists
+ * and records.
  */
 export function matchTuple(template: Template, tuple: Uint8Array, offsets: FieldOffsets): boolean {
   return missedBy(template, tuple, offsets) === MATCHES;
@@ -128,7 +128,7 @@ export function matchValue(
       return startsWithBytes(bytes, content, end, prefix.bytes, prefix.start, prefix.end);
     }
     case 'any-of':
-      return matchAnyOf(matcher.keys, bytes, start, end);
+      return findKey(matcher.keys, bytes, start, end) >= 0;
     case 'negation':
       return !matchValue(matcher.matcher, bytes, start, end);
     case 'list':
@@ -139,6 +139,8 @@ export function matchValue(
       return (
         byteAt(bytes, start) === StoredTag.LIST && matchEach(matcher.matcher, bytes, start, end)
       );
+    case 'contains':
+      return byteAt(bytes, start) === StoredTag.LIST && matchContains(matcher, bytes, start, end);
     case 'record':
       return (
         byteAt(bytes, start) === StoredTag.RECORD && matchRecord(matcher.entries, bytes, start, end)
@@ -224,13 +226,13 @@ function compareContent(
 
 const shared = new Writer(1_024);
 
-/** Searches the sorted keys for the value's key with a binary search. */
-function matchAnyOf(
+/** Returns the position of the value's key among the sorted keys, or -1. */
+function findKey(
   keys: readonly Uint8Array[],
   bytes: Uint8Array,
   start: number,
   end: number,
-): boolean {
+): number {
   shared.reset();
   writeKey(shared, bytes, start, end);
   // The search compares up to eight keys.
@@ -241,11 +243,11 @@ function matchAnyOf(
     const middle = (low + high) >>> 1;
     const key = keys[middle] as Uint8Array;
     const order = compareBytes(key, 0, key.length, shared.bytes, 0, shared.position);
-    if (order === 0) return true;
+    if (order === 0) return middle;
     if (order < 0) low = middle + 1;
     else high = middle;
   }
-  return false;
+  return -1;
 }
 
 /** `limits.matcherDepthMax` bounds the recursion, here and in the functions below. */
@@ -284,6 +286,42 @@ function matchEach(
     if (!matchValue(matcher, bytes, element, at)) return false;
   }
   return true;
+}
+
+/** One pass over the list finds all actual values. Each other matcher needs its own. */
+function matchContains(
+  { keys, others }: Extract<CompiledMatcher, { readonly kind: 'contains' }>,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): boolean {
+  const found = new Set<number>();
+  const completesKeys = (from: number, to: number): boolean => {
+    const position = findKey(keys, bytes, from, to);
+    return position >= 0 && found.add(position).size === keys.length;
+  };
+  if (keys.length > 0 && !someElement(bytes, start, end, completesKeys)) return false;
+  return others.every((each) =>
+    someElement(bytes, start, end, (from, to) => matchValue(each, bytes, from, to)),
+  );
+}
+
+/** True if the test accepts the start and end of some element of a list. */
+function someElement(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  test: (start: number, end: number) => boolean,
+): boolean {
+  let at = contentStart(bytes, start);
+  while (at < end) {
+    matching.bytes += elementBytes;
+    const size = lengthAt(bytes, at + 1);
+    const element = at + 1 + varintSize(size);
+    at = element + size;
+    if (test(element, at)) return true;
+  }
+  return false;
 }
 
 /** Both sides are sorted by key, so one pass is enough. */

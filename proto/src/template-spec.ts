@@ -38,6 +38,8 @@ export type MatcherSpec =
   | { readonly kind: 'list'; readonly pattern: PatternSpec }
   /** Matches a list if `matcher` matches every element. */
   | { readonly kind: 'list-of'; readonly matcher: MatcherSpec }
+  /** Matches a list if each of `matchers` matches some element. */
+  | { readonly kind: 'contains'; readonly matchers: readonly MatcherSpec[] }
   | { readonly kind: 'record'; readonly entries: ReadonlyMap<string, MatcherSpec> };
 
 /** One matcher for each field, and whether more fields may follow. */
@@ -63,6 +65,7 @@ export const MatcherField = {
   LIST: 8,
   RECORD: 9,
   LIST_OF: 10,
+  CONTAINS: 11,
 } as const;
 
 const shared = new Writer(1_024);
@@ -149,6 +152,7 @@ const fieldOf = {
   list: MatcherField.LIST,
   record: MatcherField.RECORD,
   'list-of': MatcherField.LIST_OF,
+  contains: MatcherField.CONTAINS,
 } as const;
 
 function writeContent(
@@ -182,6 +186,9 @@ function writeContent(
       return;
     case 'list':
       writePattern(writer, matcher.pattern);
+      return;
+    case 'contains':
+      writePattern(writer, { matchers: matcher.matchers });
       return;
     case 'record':
       writeEntries(writer, matcher.entries);

@@ -41,6 +41,15 @@ export type CompiledMatcher =
   | { readonly kind: 'negation'; readonly matcher: CompiledMatcher }
   | { readonly kind: 'list'; readonly pattern: CompiledPattern }
   | { readonly kind: 'list-of'; readonly matcher: CompiledMatcher }
+  | {
+      readonly kind: 'contains';
+      /** All matchers as the template has them, to show them to people. */
+      readonly matchers: readonly CompiledMatcher[];
+      /** The actual values among them as sorted, distinct keys. */
+      readonly keys: readonly Uint8Array[];
+      /** Those that are not actual values. */
+      readonly others: readonly CompiledMatcher[];
+    }
   | { readonly kind: 'record'; readonly entries: readonly CompiledEntry[] };
 
 /** The condition for one key of a record. */
@@ -85,6 +94,7 @@ export class Template implements Run {
    */
   readonly ranked: readonly Template[] | undefined;
   #memoryBytes = 0;
+  #passes = 0;
 
   constructor(run: Run, alternatives: readonly CompiledPattern[], prefersFirst = false) {
     this.bytes = run.bytes;
@@ -97,6 +107,15 @@ export class Template implements Run {
         : undefined;
   }
 
+  /** How often a match can read each value of a tuple (semantics 2.16). Replicas must agree on it. */
+  get passes(): number {
+    this.#passes ||= this.alternatives.reduce(
+      (sum, each) => sum + mostPasses(allMatchers(each)),
+      0,
+    );
+    return this.#passes;
+  }
+
   /** An upper bound of its memory in bytes, including all of `bytes`. It can be 60 times the encoded size. */
   get memoryBytes(): number {
     // Values can be stored twice more: in their canonical form, and as keys, which escape each 0.
@@ -105,6 +124,30 @@ export class Template implements Run {
       arrayBytes + this.bytes.length + 3 * (this.end - this.start),
     );
     return this.#memoryBytes;
+  }
+}
+
+/** For matchers that each read another value. */
+function mostPasses(matchers: readonly CompiledMatcher[]): number {
+  return matchers.reduce((most, each) => Math.max(most, countPasses(each)), 1);
+}
+
+function countPasses(matcher: CompiledMatcher): number {
+  switch (matcher.kind) {
+    case 'negation':
+    case 'list-of':
+      return countPasses(matcher.matcher);
+    case 'list':
+      return mostPasses(matcher.pattern.matchers);
+    case 'record':
+      return mostPasses(matcher.entries.map((entry) => entry.matcher));
+    case 'contains':
+      return matcher.others.reduce(
+        (sum, each) => sum + countPasses(each),
+        matcher.keys.length > 0 || matcher.others.length === 0 ? 1 : 0,
+      );
+    default:
+      return 1;
   }
 }
 
@@ -136,6 +179,11 @@ function matcherBytes(matcher: CompiledMatcher): number {
       return objectBytes + matcherBytes(matcher.matcher);
     case 'list':
       return objectBytes + patternBytes(matcher.pattern);
+    case 'contains':
+      return matcher.matchers.reduce(
+        (sum, each) => sum + matcherBytes(each),
+        objectBytes + (3 + matcher.keys.length) * arrayBytes,
+      );
     case 'record':
       return matcher.entries.reduce(
         (sum, entry) => sum + objectBytes + arrayBytes + matcherBytes(entry.matcher),

@@ -1,8 +1,11 @@
 import fc from 'fast-check';
 import {
+  compileTemplate,
+  encodeTemplate,
   Float,
   floatOf,
   intOf,
+  isProblem,
   Kind,
   type MatcherSpec,
   type PatternSpec,
@@ -229,6 +232,13 @@ export const matcher: fc.Arbitrary<MatcherSpec> = fc.letrec<{ matcher: MatcherSp
       .record({ matchers: fc.array(tie('matcher'), { maxLength: 2 }), rest: fc.boolean() })
       .map((pattern): MatcherSpec => ({ kind: 'list', pattern })),
     tie('matcher').map((inner): MatcherSpec => ({ kind: 'list-of', matcher: inner })),
+    // At most one that is not a value, so that few templates exceed the limit of passes.
+    fc.tuple(fc.array(small, { maxLength: 2 }), fc.array(tie('matcher'), { maxLength: 1 })).map(
+      ([values, others]): MatcherSpec => ({
+        kind: 'contains',
+        matchers: [...others, ...values.map((value) => ({ kind: 'actual', value }) as const)],
+      }),
+    ),
     fc
       .array(fc.tuple(fc.constantFrom('', 'a', 'b', 'k'), tie('matcher')), { maxLength: 2 })
       .map((entries): MatcherSpec => ({ kind: 'record', entries: new Map(entries) })),
@@ -241,7 +251,10 @@ export const pattern: fc.Arbitrary<PatternSpec> = fc
   .filter(({ matchers, rest }) => rest || matchers.length > 0);
 
 /** Any template over small values. */
-export const template: fc.Arbitrary<TemplateSpec> = fc.array(pattern, {
-  minLength: 1,
-  maxLength: 3,
-});
+export const template: fc.Arbitrary<TemplateSpec> = fc
+  .array(pattern, { minLength: 1, maxLength: 3 })
+  .filter((spec) => {
+    const compiled = compileTemplate(encodeTemplate(spec));
+    // Half of the limit, because a test can repeat the alternatives.
+    return isProblem(compiled) ? compiled.reason !== 'TEMPLATE_TOO_LARGE' : compiled.passes <= 4;
+  });

@@ -169,6 +169,8 @@ function matcherToJson(matcher: MatcherSpec): JsonObject {
       return { list: patternToJson(matcher.pattern) };
     case 'list-of':
       return { listOf: matcherToJson(matcher.matcher) };
+    case 'contains':
+      return { contains: patternToJson({ matchers: matcher.matchers }) };
     case 'record': {
       const entries = [...matcher.entries].map(([key, each]) => [key, matcherToJson(each)]);
       return { record: { entries: Object.fromEntries(entries) } };
@@ -229,6 +231,8 @@ function matcherFromJson(json: Json): MatcherSpec {
       return { kind: 'list', pattern: patternFromJson(content) };
     case 'listOf':
       return { kind: 'list-of', matcher: matcherFromJson(content) };
+    case 'contains':
+      return { kind: 'contains', matchers: patternFromJson(content).matchers };
     default: {
       const entries = entriesOf(member(content, 'entries'));
       return {

@@ -130,6 +130,11 @@ export function matcherMatches(matcher: MatcherSpec, value: Value): boolean {
       return (
         Array.isArray(value) && value.every((element) => matcherMatches(matcher.matcher, element))
       );
+    case 'contains':
+      return (
+        Array.isArray(value) &&
+        matcher.matchers.every((each) => value.some((element) => matcherMatches(each, element)))
+      );
     case 'record':
       return value instanceof Map && recordMatches(matcher.entries, value);
   }

@@ -271,7 +271,7 @@ const badTemplates = [
   ['TEMPLATE_INVALID', 'a bound that is null', '0a0a 0a08 2206 1204 0a02 0800'],
   ['TEMPLATE_INVALID', 'an empty prefix', '0a04 0a02 2a00'],
   ['VALUE_INVALID', 'an actual value without a kind', '0a04 0a02 1a00'],
-  ['UNKNOWN_FIELD', 'an unknown kind of matcher', '0a04 0a02 5a00'],
+  ['UNKNOWN_FIELD', 'an unknown kind of matcher', '0a04 0a02 6200'],
   ['VALUE_INVALID', 'a prefix', '0a07 0a05 2a03 0a0180'],
 ];
 
@@ -371,9 +371,21 @@ const open = (lower, upper) => ({
 });
 const list = (matchers, rest = false) => ({ kind: 'list', pattern: { matchers, rest } });
 const listOf = (matcher) => ({ kind: 'list-of', matcher });
+const contains = (...matchers) => ({ kind: 'contains', matchers });
 const fields = (entries) => ({ kind: 'record', entries: new Map(Object.entries(entries)) });
 const pattern = (...matchers) => ({ matchers });
 const atLeast = (...matchers) => ({ matchers, rest: true });
+
+const zoo = [null, true, 1, 1.5, 'a', bytes(97), at(0n), [1], record({ a: 1 })];
+
+function containsCases(each) {
+  each(contains(), [], [1], 'a', null);
+  each(contains(actual('a')), ['a'], ['b', 'a'], [], ['ab'], [['a']], 'a', record({ a: 'a' }));
+  each(contains(actual('a'), actual(1)), [1, 'b', 'a'], ['a', float(1)], ['a', 'a'], [1]);
+  each(contains(actual(1), actual(float(1)), formal(Kind.INT)), [1], [float(1)], [2]);
+  each(contains(prefix('a'), not(actual('ab'))), ['ac'], ['ab', 1], ['ab'], [1]);
+  each(contains(contains(actual(1), actual(2))), [[1], [2, 1]], [[1], [2]], [1, 2]);
+}
 
 function match() {
   const cases = [];
@@ -386,7 +398,6 @@ function match() {
     }
   };
   const each = (matcher, ...list) => add([pattern(matcher)], ...list.map((value) => [value]));
-  const zoo = [null, true, 1, 1.5, 'a', bytes(97), at(0n), [1], record({ a: 1 })];
   for (const kind of Object.values(Kind))
     each(formal(kind), ...zoo.slice(0, 4), zoo[kind > 5 ? kind - 2 : 4]);
   each(any, ...zoo);
@@ -427,6 +438,7 @@ function match() {
   each(list([list([], true)]), [[]], [[1]], [1]);
   each(listOf(formal(Kind.STRING)), [], ['a'], ['a', 'b'], ['a', 1], [1, 'a'], 'a', record({}));
   each(listOf(listOf(formal(Kind.INT))), [], [[]], [[1], [2, 3]], [[1], 2], [[1], ['a']]);
+  containsCases(each);
   each(
     fields({ a: actual(1) }),
     record({ a: 1 }),

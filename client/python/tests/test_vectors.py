@@ -8,7 +8,7 @@ from typing import Any
 from google.protobuf import json_format
 from support import CHECKOUT
 
-from tuplet._values import Matcher, Tuple, plain, plain_tuple, tuple_of
+from tuplet._values import Matcher, Tuple, contains, plain, plain_tuple, tuple_of
 
 TYPES = {
     "KIND_NULL": None,
@@ -37,6 +37,8 @@ def field_of(matcher):
     """A matcher of the vectors, as a Python program writes it."""
     if "any" in matcher:
         return Any
+    if "contains" in matcher:
+        return contains(*map(field_of, matcher["contains"].get("matchers", [])))
     message = json_format.ParseDict(matcher, Matcher())
     if "actual" in matcher:
         return plain(message.actual)

@@ -21,7 +21,7 @@ from ._named import where
 from ._notify import Event, Reader
 from ._space import Space
 from ._transaction import Transaction
-from ._values import Matcher, Timestamp, at_least, at_most
+from ._values import Matcher, Timestamp, at_least, at_most, contains
 from ._wait_queues import Waiter, WaitQueue, WaitQueues
 from ._worker import Worker
 
@@ -52,5 +52,6 @@ __all__ = [
     "at_least",
     "at_most",
     "connect",
+    "contains",
     "where",
 ]

@@ -171,6 +171,11 @@ def at_most(value: object) -> Any:
     return Matcher(range={"upper": {"value": value_of(value)}})
 
 
+def contains(*elements: object) -> Any:
+    """In a template, matches lists that have a matching element for each argument."""
+    return Matcher(contains={"matchers": [_matcher_of(each) for each in elements]})
+
+
 def claim_token_of(stored: Any) -> dict[str, int]:
     """The ClaimToken of a StoredTuple."""
     return {"tuple_id": stored.tuple_id, "revision": stored.revision}

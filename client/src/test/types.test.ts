@@ -139,6 +139,8 @@ test('types follow from templates [1.13]', (tt) => {
   expectTypeOf<MatchedTuple<[typeof strings, typeof pairs, typeof nested]>>().toEqualTypeOf<
     [string[], [string, number][], ('a' | 5)[][]]
   >();
+  const labels = t.contains('gpu', t.prefix('eu'));
+  expectTypeOf<MatchedTuple<[typeof labels]>>().toEqualTypeOf<[unknown[]]>();
   const record = t.record({ kind: 'x', size: t.int });
   expectTypeOf<MatchedTuple<[typeof record]>[0]['size']>().toEqualTypeOf<number>();
   expectTypeOf<MatchedTuple<[typeof record]>[0]['kind']>().toEqualTypeOf<'x'>();

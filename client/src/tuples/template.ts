@@ -257,6 +257,8 @@ export const t: Matchers = {
       convert && ((value) => (Array.isArray(value) ? value.map(convert) : value)),
     );
   },
+  contains: (...elements) =>
+    new Matcher({ kind: 'contains', matchers: elements.map((each) => matcherOf(each).spec) }),
   record: (fields) => {
     const matchers = Object.entries(fields).map(([key, field]) => [key, matcherOf(field)] as const);
     const entries = new Map(matchers.map(([key, matcher]) => [key, matcher.spec]));
@@ -326,6 +328,12 @@ export interface Matchers {
   listOf<const Element extends Matcher<unknown> | Writable>(
     element: Element,
   ): Matcher<MatchedField<Element>[]>;
+  /**
+   * A list that has a matching element for each argument: `t.contains('gpu', t.prefix('eu-'))`. One
+   * element can serve several arguments. Without arguments, every list matches. Takes up to 256
+   * arguments, but only a few matchers among them (semantics 2.16).
+   */
+  contains(...elements: readonly (Matcher<unknown> | Writable)[]): Matcher<unknown[]>;
   /**
    * A record that has at least these keys, with matching values. `t.record({})` matches any record.
    */

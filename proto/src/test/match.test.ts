@@ -154,6 +154,8 @@ test('`matching` counts the work of each comparison', (t) => {
     [[[{ kind: 'any-of', values: ['a', 'b'] }]], ['a'], 32],
     [[[{ kind: 'list', pattern: { matchers: [any, any], rest: true } }]], [['a', 'b', 'c']], 64],
     [[[each(formal(Kind.INT))]], [[1, 'x', 2]], 64],
+    [[[{ kind: 'contains', matchers: [actual('a'), actual('b')] }]], [['b', 'a', 'c']], 128],
+    [[[{ kind: 'contains', matchers: [formal(Kind.INT), any] }]], [['a', 'b', 1]], 128],
     [
       [[{ kind: 'record', entries: new Map([['b', any]]) }]],
       [

@@ -48,6 +48,12 @@ const anyOf = (count: number): MatcherSpec => ({
   kind: 'any-of',
   values: Array.from({ length: count }, (_, i) => i),
 });
+const contains = (...matchers: readonly MatcherSpec[]): MatcherSpec => ({
+  kind: 'contains',
+  matchers,
+});
+const five: MatcherSpec = { kind: 'actual', value: 5 };
+const fourPasses = contains(five, five, any, contains(any, any));
 const recordOf = (keys: number): MatcherSpec => ({
   kind: 'record',
   entries: new Map(Array.from({ length: keys }, (_, i) => [`k${i}`, any])),
@@ -70,6 +76,19 @@ const bounds: readonly (readonly [InvalidReason, number, TemplateSpec, TemplateS
   ['TEMPLATE_INVALID', 32, one(nested('negation', 32)), one(nested('negation', 33))],
   ['TEMPLATE_INVALID', 32, one(nested('list-of', 32)), one(nested('list-of', 33))],
   [
+    'TEMPLATE_INVALID',
+    256,
+    one(contains(...repeat(256, five))),
+    one(contains(...repeat(257, five))),
+  ],
+  ['TEMPLATE_TOO_LARGE', 8, one(contains(...repeat(8, any))), one(contains(...repeat(9, any)))],
+  [
+    'TEMPLATE_TOO_LARGE',
+    8,
+    repeat(2, { matchers: [fourPasses, fourPasses] }),
+    [...repeat(2, { matchers: [list({ matchers: [fourPasses] })] }), { matchers: [any] }],
+  ],
+  [
     'TEMPLATE_TOO_LARGE',
     16_384,
     [{ matchers: repeat(15, list({ matchers: repeat(1_024, any) })) }],
@@ -77,7 +96,7 @@ const bounds: readonly (readonly [InvalidReason, number, TemplateSpec, TemplateS
   ],
 ];
 
-test('§2 a template is accepted at each limit, and rejected beyond it with the limit [2.1, 2.11, 2.13]', (t) => {
+test('§2 a template is accepted at each limit, and rejected beyond it with the limit [2.1, 2.11, 2.13, 2.15, 2.16]', (t) => {
   for (const [reason, limit, at, beyond] of bounds) {
     t.true(compileTemplate(encodeTemplate(at)) instanceof Template, `${reason} ${limit}`);
     t.like(problemOf(encodeTemplate(beyond)), { reason, limit });
@@ -148,7 +167,7 @@ const rejected: readonly (readonly [InvalidReason, string, string])[] = [
   ['MALFORMED_MESSAGE', '0a08 0a02 0a00 1001 1001', 'rest twice'],
   ['TEMPLATE_INVALID', '0a04 0a02 1000', 'formal of no kind'],
   ['TEMPLATE_INVALID', '0a04 0a02 100b', 'formal of kind 11'],
-  ['UNKNOWN_FIELD', '0a04 0a02 5a00', 'unknown matcher'],
+  ['UNKNOWN_FIELD', '0a04 0a02 6200', 'unknown matcher'],
   ['UNKNOWN_FIELD', '0a06 0a04 0a02 0801', 'any with content'],
   ['UNKNOWN_FIELD', '0a06 0a02 0a00 2001', 'unknown field of a pattern'],
   ['MALFORMED_MESSAGE', '0a08 0a02 0a00 1801 1801', 'pad twice'],

@@ -335,6 +335,50 @@ testWithSeats(
   1,
 );
 
+test('`contains` selects by a named list in each kind of call [2.15, 7.16]', async (t) => {
+  const { space, node } = await startHouse(t);
+  const types = { id: m.int, skills: m.listOf(m.string), jobs: m.int };
+  const Agent = await space.define('agent', { fields: types, ...byId });
+  const knows = (...skills: string[]) => Agent.where({ skills: m.contains(...skills) });
+  const add = (id: number, ...skills: string[]) => space.put(Agent({ id, skills, jobs: 0 }));
+  const calls = async (): Promise<void> => {
+    const events = space.notify(knows('go'));
+    await events.ready;
+    const waiting = space.take(knows('go', 'sql'));
+    await add(1, 'sql');
+    await add(2, 'go');
+    await add(3, 'sql', 'c', 'go');
+    const skills: string[] = (await waiting).skills;
+    t.deepEqual(skills, ['sql', 'c', 'go']);
+    for await (const event of events) {
+      t.like(event, { tuple: { id: 2 } });
+      break;
+    }
+    const raise = (id: number) =>
+      space.increment(Agent.where({ id, skills: m.contains('go') }), 'jobs', 5);
+    t.deepEqual([await raise(1), await raise(2)], [undefined, 5]);
+    await using _ = space.worker(knows('sql'), ({ id }) => [['done', id]]);
+    t.deepEqual(await space.take(['done', m.int]), ['done', 1]);
+    const seen: (number | undefined)[] = [];
+    let onRead = (): void => {};
+    const added = new Promise<void>((resolve) => {
+      onRead = resolve;
+    }).then(() => add(4, 'go', 'c'));
+    await space.transact(async (tx) => {
+      seen.push((await tx.readIfExists(knows('c')))?.id);
+      onRead();
+      await added;
+      tx.write(['checked']);
+    });
+    t.deepEqual(seen, [undefined, 4], 'a new match is a conflict');
+    t.regex(
+      await messageOf(t, 'FIELD_MISMATCH', () => space.count(Agent.where({ id: m.contains(1) }))),
+      /field id .* the kind list/,
+    );
+  };
+  await advanceUntil(node, calls());
+});
+
 test('the SDK checks the contents of lists and records [7.15]', async (t) => {
   const { space } = await startHouse(t);
   const types = { seats: m.listOf(m.int), to: m.nullable(m.record({ email: m.string })) };

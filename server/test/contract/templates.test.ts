@@ -189,6 +189,27 @@ test('`list of` matches lists in which every element matches, including empty on
   t.is(await space.count([m.rest]), 3);
 });
 
+test('`contains` matches lists that have a matching element for each argument [2.15]', async (t) => {
+  const finds = await finder(t);
+  t.deepEqual(await finds(m.contains()), [13, 14, 15]);
+  t.deepEqual(await finds(m.contains('x')), [14, 15]);
+  t.deepEqual(await finds(m.contains(float(2), 'x')), [15]);
+  t.deepEqual(await finds(m.contains('x', 'y')), []);
+  t.deepEqual(await finds(m.contains('x', 'x', m.string)), [14, 15]);
+  t.deepEqual(await finds(m.contains(1, m.greaterThan(1))), [15]);
+});
+
+test('`contains` takes many values, but few other matchers [2.16]', async (t) => {
+  const { space } = await startHouse(t);
+  const numbers = Array.from({ length: 256 }, (_, at) => at);
+  await space.write(['m', ['x'.repeat(200_000), ...numbers]]);
+  t.is(await space.count(['m', m.contains(...numbers)]), 1);
+  const ranges = numbers.slice(0, 9).map((each) => m.atLeast(each));
+  await t.throwsAsync(space.count(['m', m.contains(...ranges)]), {
+    message: /needs 9 passes over a list, limit 8/,
+  });
+});
+
 test('a union of up to 8 alternatives matches if one of them does [2.11]', async (t) => {
   const { space } = await startHouse(t);
   await space.writeMany(Array.from({ length: 10 }, (_, at) => [`tag-${at}`, at]));

@@ -122,6 +122,10 @@ const matchers: Readonly<Record<string, (random: Prng) => MatcherSpec>> = {
   actual: (random) => ({ kind: 'actual', value: random.below(64) }),
   range: (random) => ({ kind: 'range', lower: { value: random.pick([0.5, 'a']) } }),
   negation: () => ({ kind: 'negation', matcher: { kind: 'list-of', matcher: any } }),
+  contains: (random) => ({
+    kind: 'contains',
+    matchers: [{ kind: 'actual', value: random.below(64) }, any],
+  }),
   record: () => ({
     kind: 'record',
     entries: new Map([['a', { kind: 'list', pattern: { matchers: [] } }]]),

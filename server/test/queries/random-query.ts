@@ -125,8 +125,10 @@ function filterFor(random: Prng, value: Data, other: Data): Filter {
       where: all(is('record'), ...filters.map(({ name, where }) => has(name, where))),
     };
   }
-  if (random.chance(1, 3)) {
+  if (random.chance(1, 2)) {
     const { matcher, where } = inner(random.pick(children));
+    if (random.chance(1, 2))
+      return { matcher: t.contains(matcher), where: all(is('list'), hasChild(where)) };
     return { matcher: t.listOf(matcher), where: all(is('list'), not(hasChild(not(where)))) };
   }
   const { fields, where } = pattern(

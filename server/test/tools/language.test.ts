@@ -54,6 +54,7 @@ test('a template can be written as TypeScript that means the same', (t) => {
     '*,1..5,..5.0,1..,<3,>2.5,>=9007199254740993,@2026-01-01T00:00:00.5Z..,0x00..0xff',
     '-0.0,2.0,1e300,-5,9007199254740993,NaN,-Infinity,null,true,0x,0x00ff,@1969-12-31T23:59:59.9Z',
     'a|2|3.0|{k: [1]}|"|",!done,![1,...],[]?int,[[]],[],{},^0x00',
+    'contains[],contains[a,^b,contains[1]],contains',
     `${JSON.stringify(hostile)},{"__proto__": 1, "a b": {${JSON.stringify(hostile)}: x}},...`,
     'a,...; *; b,!{__proto__: null}',
   ]) {
@@ -91,6 +92,14 @@ test('a template has a matcher for each position', (t) => {
     m.list(m.record({ k: m.listOf(m.not(null)) })),
     m.list(),
     m.list(m.list()),
+  ]);
+});
+
+test('contains[a,b] is a matcher, and the word alone is a text', (t) => {
+  t.deepEqual(parseTemplate('contains[gpu,^eu],!contains[],contains'), [
+    m.contains('gpu', m.prefix('eu')),
+    m.not(m.contains()),
+    'contains',
   ]);
 });
 

@@ -49,7 +49,7 @@ test('waiting calls are listed with their template as typed and their number', a
   const client = await connect(`tuplet://${node.address}`);
   const space = client.space('default');
   const texts = [
-    'job,?int,>=5,^ab,!done,[*,...],[]?string,[][]a,[],{k: ?string},2..3,"x y",...',
+    'job,?int,>=5,^ab,!done,[*,...],[]?string,[][]a,contains[a,^b],[],{k: ?string},2..3,"x y",...',
     'mail,*; fax,<2.5,null,>a,<=b,a..c',
     'mail,*; fax,<2.5,null,>a,<=b,a..c',
   ];

@@ -45,7 +45,8 @@ const languageHelp = `
 Tuples:     job,42,"two words",2.5,true,null,0x00ff,@2026-01-31T12:00:00Z,[1,[2]],{k: v}
 Templates:  * any   ?int a kind   >=2 <5 1..9 ranges   ^pre prefix   a|b one of   !x not
             ... more fields may follow   [..] {k: ..} inside lists and records   ; or else
-            []?int a list of ints   ...null like ..., but missing fields count as null
+            []?int a list of ints   contains[a,b] a list with a and b
+            ...null like ..., but missing fields count as null
 Names:      seat,id:1,price:30,state:free   seat,price:<50   (see \`tuplet define --fields\`)
 Kinds:      ${kindNames.join(', ')};
             640.0 is a float: ?int does not match it. ?float and ?number match both 640.0 and 640`;

@@ -90,6 +90,8 @@ export function formatMatcher(matcher: CompiledMatcher, show: ShowValue = format
       return `[${formatPattern(matcher.pattern, show)}]`;
     case 'list-of':
       return `[]${formatMatcher(matcher.matcher, show)}`;
+    case 'contains':
+      return `contains[${matcher.matchers.map((each) => formatMatcher(each, show)).join(',')}]`;
     case 'record':
       return `{${matcher.entries
         .map(({ key, matcher: inner }) => {

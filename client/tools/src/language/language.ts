@@ -2,7 +2,7 @@
  * Parses tuples and templates as they are written on the command line:
  *
  *   job,42,"two words",2.5,true,null,0x00ff,@2026-01-31T12:00:00Z,[1,[2]],{k: v}
- *   job,?int,*,>=2,1..5,^pre,a|b,!done,[*,...],[]?int,{k: ?string},...
+ *   job,?int,*,>=2,1..5,^pre,a|b,!done,[*,...],[]?int,contains[a,b],{k: ?string},...
  *
  * Bare words are strings. A template may have several patterns, separated by `;`.
  */

@@ -65,6 +65,7 @@ export function parseMatcher(scanner: Scanner, depth: number): Matcher<unknown> 
   if (scanner.accept('<')) return t.lessThan(parseBound(scanner));
   if (scanner.accept('..')) return t.atMost(parseBound(scanner));
   if (scanner.accept('[')) return parseList(scanner, depth + 1);
+  if (scanner.accept('contains[')) return parseContains(scanner, depth + 1);
   if (scanner.accept('{')) return parseRecord(scanner, depth);
   return parseValues(scanner);
 }
@@ -122,6 +123,16 @@ function parseList(scanner: Scanner, depth: number): Matcher<unknown> {
   const fields = parsePattern(scanner, ']', depth);
   if (fields.length > 0 || endsField(scanner)) return list(...fields);
   return t.listOf(parseMatcher(scanner, depth));
+}
+
+/** Parses the end of `contains[a,b]`. */
+function parseContains(scanner: Scanner, depth: number): Matcher<unknown> {
+  const elements: (Matcher<unknown> | Writable)[] = [];
+  if (scanner.accept(']')) return t.contains();
+  do elements.push(parseMatcher(scanner, depth));
+  while (scanner.accept(','));
+  scanner.expect(']');
+  return t.contains(...elements);
 }
 
 function parseRecord(scanner: Scanner, depth: number): Matcher<unknown> {

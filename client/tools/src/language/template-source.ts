@@ -59,6 +59,8 @@ function matcherSource(matcher: MatcherSpec): string {
       return `t.list(${listSource(matcher.pattern)})`;
     case 'list-of':
       return `t.listOf(${matcherSource(matcher.matcher)})`;
+    case 'contains':
+      return `t.contains(${matcher.matchers.map(matcherSource).join(', ')})`;
     case 'record':
       return `t.record(${recordSource([...matcher.entries], matcherSource)})`;
   }

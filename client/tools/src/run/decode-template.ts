@@ -64,6 +64,8 @@ function fieldOf(matcher: CompiledMatcher): Matcher<unknown> | Writable {
       return list(...patternOf(matcher.pattern));
     case 'list-of':
       return t.listOf(fieldOf(matcher.matcher));
+    case 'contains':
+      return t.contains(...matcher.matchers.map(fieldOf));
     case 'record':
       return t.record(
         Object.fromEntries(

@@ -129,7 +129,7 @@ function changeWork(state: GridParts, space: SpaceId, { action, target }: PartCh
     case 'delete':
       return keyWork(state, space, action.key);
     case 'increment':
-      return action.template.alternatives.length * targetWork;
+      return action.template.passes * targetWork;
     case 'take':
       return targetWork;
     case 'claim':
@@ -146,7 +146,7 @@ function changeWork(state: GridParts, space: SpaceId, { action, target }: PartCh
 function stepCheckWork(state: GridParts, row: Row, { name, wait }: Step): number {
   const stored = state.jobs.of(row).steps.find((step) => step.name === name);
   const isCompared = wait?.template && stored?.tuples && stored.wait?.template !== wait.template;
-  const passes = isCompared ? nestedFactor * templateOf(wait).alternatives.length : 1;
+  const passes = isCompared ? nestedFactor * templateOf(wait).passes : 1;
   return Math.min(passes * jobWork(state, row), state.limits.entryWorkMax);
 }
 

@@ -57,6 +57,8 @@ function describeMatcher(matcher: CompiledMatcher): unknown {
       return [kind, describeMatcher(matcher.matcher)];
     case 'list':
       return [kind, describePattern(matcher.pattern)];
+    case 'contains':
+      return [kind, matcher.matchers.map(describeMatcher)];
     case 'record':
       return [
         kind,

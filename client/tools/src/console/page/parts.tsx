@@ -211,7 +211,8 @@ export function TemplateField({
       <button type="submit">{action}</button>
       <p class="hint">
         <code>*</code> any, <code>?int</code> a kind, <code>&gt;=2</code> <code>1..9</code> ranges,{' '}
-        <code>^pre</code> prefix, <code>a|b</code> one of, <code>...</code> more fields
+        <code>^pre</code> prefix, <code>a|b</code> one of, <code>contains[a]</code> a list with a,{' '}
+        <code>...</code> more fields
       </p>
     </form>
   );

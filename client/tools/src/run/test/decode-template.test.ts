@@ -10,6 +10,7 @@ test('a template means the same after its way from a unit to the process that co
     ['a', new Date(5), [1, ['x']], { 'k k': 1 }, m.rest],
     [m.any, m.null, m.bool, m.bigint, m.float, m.number, m.string, m.bytes, m.timestamp],
     ['a', m.prefix('x y'), m.prefix(bytes), m.oneOf('x', 1), m.not('done'), m.listOf(m.string)],
+    ['a', m.contains(), m.contains('x', m.prefix('y'))],
     ['a', m.between('a', 'b'), m.atLeast(1), m.lessThan(2.5), m.greaterThan(new Date(5))],
     ['a', m.list(m.any, m.rest), m.record({ k: m.atMost(-1) })],
     ['a', m.between(1n, 5n), m.greaterThan(float(2)), m.atMost(2n ** 60n), m.lessThan(7n)],

@@ -225,6 +225,7 @@ function impossiblePart(field: Field, matcher: CompiledMatcher): string | undefi
       return impossibleKind(kindWithTag(matcher.tag));
     case 'list':
     case 'list-of':
+    case 'contains':
       return impossibleKind(Kind.LIST);
     case 'record':
       return impossibleKind(Kind.RECORD);

@@ -42,7 +42,7 @@ export function firstJobs(
   ids: readonly TupleId[],
   { template }: JobSelection,
 ): TupleId[] {
-  const passes = 1 + template.alternatives.length;
+  const passes = 1 + template.passes;
   const [batch = []] = batches(state.limits, ids, (id) => passes * jobsWork(state, [id]));
   return batch;
 }

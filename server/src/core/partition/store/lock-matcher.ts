@@ -83,13 +83,13 @@ export class LockMatcher {
   #withTag(templates: readonly Template[], bytes: Uint8Array, size: number): Template[] {
     const [start, end] = [offsets.start(0), offsets.end(0)];
     const isTagKnown = end - start <= tagBytesMax && isComplete(bytes, start);
-    return templates.filter(({ alternatives }) => {
+    return templates.filter(({ alternatives, passes }) => {
       this.count(alternatives.length);
       const hasOtherTag = alternatives.every(
         ({ matchers: [tag] }) =>
           isTagKnown && tag?.kind === 'actual' && !matchValue(tag, bytes, start, end),
       );
-      if (!hasOtherTag) this.#budget.bytesLeft -= alternatives.length * size;
+      if (!hasOtherTag) this.#budget.bytesLeft -= passes * size;
       return !hasOtherTag;
     });
   }

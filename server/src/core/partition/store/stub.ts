@@ -220,6 +220,8 @@ function matchPart(
     case 'list-of':
       if (kind !== StoredTag.LIST) return false;
       return content === end ? undefined : matchElements(matcher, stub, content, end);
+    case 'contains':
+      return kind === StoredTag.LIST ? undefined : false;
     case 'record':
       if (kind !== StoredTag.RECORD) return false;
       return content === end ? undefined : matchEntries(matcher, stub, content, end);

@@ -562,6 +562,16 @@ test('T11: a change is compared with reservations only up to a limit [10.15]', (
   t.true(comparedBy(() => commit(here, 20, part(here, [writing(document)]))) < comparedMax);
 });
 
+test('T11: each pass of a `contains` counts against that limit [2.16]', (t) => {
+  const [here] = newPair();
+  const last = { kind: 'prefix', prefix: 'e' } as const;
+  for (let at = 0; at < 200; at += 1) {
+    const matchers = [...Array<typeof last>(7).fill(last), range(-1 - at, -1)];
+    counted(here, template('document', { kind: 'contains', matchers }), { conflicts: 1 });
+  }
+  t.true(comparedBy(() => commit(here, 20, part(here, [writing(document)]))) < comparedMax);
+});
+
 test('T2: an intent is compared with handed tuples only up to a limit [10.15]', (t) => {
   const [here, there] = newPair();
   put(there, document);

@@ -122,7 +122,8 @@ function addConditions(conditions: Condition[], matcher: CompiledMatcher, path: 
       return;
     }
     case 'list':
-      for (const element of matcher.pattern.matchers)
+    case 'contains':
+      for (const element of (matcher.kind === 'list' ? matcher.pattern : matcher).matchers)
         addConditions(conditions, element, mixed(path, intoList));
       return;
     case 'record':

@@ -49,6 +49,7 @@ function matcherNear(random: Prng, value: Value): MatcherSpec {
   if (random.chance(1, 12)) return near(randomValue(random, 2));
   if (Array.isArray(value) && random.chance(2, 3)) {
     if (random.chance(1, 4)) return { kind: 'list-of', matcher: near(value[0] ?? null) };
+    if (random.chance(1, 4)) return { kind: 'contains', matchers: value.slice(-1).map(near) };
     const matchers = [...value, null].slice(0, random.pick([1, 3, 5])).map(near);
     return { kind: 'list', pattern: { matchers, rest: random.chance(1, 2) } };
   }

@@ -69,8 +69,11 @@ function matcherFor(wanted: Value, pick: () => number): MatcherSpec {
   if (way === 0) return is(wanted === 1 ? new Float(1) : wanted);
   if (way === 1) return { kind: 'any-of', values: ['other', wanted] };
   if (way === 2) return { kind: 'negation', matcher: is('other') };
-  if (Array.isArray(wanted))
-    return { kind: 'list', pattern: { matchers: wanted.map((each) => matcherFor(each, pick)) } };
+  if (Array.isArray(wanted)) {
+    const matchers = wanted.map((each) => matcherFor(each, pick));
+    if (way === 3) return { kind: 'list', pattern: { matchers } };
+    return { kind: 'contains', matchers: matchers.slice(-1) };
+  }
   if (!(wanted instanceof Map)) return is(wanted);
   const entries = [...wanted].slice(way - 3).map(([key, each]) => [key, matcherFor(each, pick)]);
   return { kind: 'record', entries: new Map(entries as [string, MatcherSpec][]) };

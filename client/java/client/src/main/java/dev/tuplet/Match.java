@@ -4,6 +4,7 @@ import com.google.protobuf.ByteString;
 import dev.tuplet.v1.Any;
 import dev.tuplet.v1.AnyOf;
 import dev.tuplet.v1.Bound;
+import dev.tuplet.v1.Contains;
 import dev.tuplet.v1.Kind;
 import dev.tuplet.v1.Matcher;
 import dev.tuplet.v1.Pattern;
@@ -124,6 +125,17 @@ public final class Match {
   /** Matches lists of any length in which every element matches. */
   public static Match listOf(Object element) {
     return new Match(Matcher.newBuilder().setListOf(encode(element)), "list of " + element);
+  }
+
+  /**
+   * Matches lists that have a matching element for each argument. To pass the elements of a
+   * collection, use {@code toArray()}.
+   */
+  public static Match contains(Object... elements) {
+    var encoded = Contains.newBuilder();
+    for (var element : elements) encoded.addMatchers(encode(element));
+    return new Match(
+        Matcher.newBuilder().setContains(encoded), "contains " + Arrays.toString(elements));
   }
 
   /** Matches maps and nested records that have at least these keys, each with a matching value. */

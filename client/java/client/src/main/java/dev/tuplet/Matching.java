@@ -55,8 +55,16 @@ final class Matching {
           value.hasListValue()
               && value.getListValue().getValuesList().stream()
                   .allMatch(each -> matches(matcher.getListOf(), each));
+      case CONTAINS ->
+          value.hasListValue()
+              && matcher.getContains().getMatchersList().stream()
+                  .allMatch(each -> matchesSome(each, value.getListValue().getValuesList()));
       case KIND_NOT_SET -> false;
     };
+  }
+
+  private static boolean matchesSome(Matcher matcher, List<Value> elements) {
+    return elements.stream().anyMatch(each -> matches(matcher, each));
   }
 
   private static boolean hasKind(Value value, Kind kind) {

@@ -115,6 +115,9 @@ class VectorsTest extends ServerTestBase {
       case NEGATION -> Match.not(fieldOf(matcher.getNegation()));
       case LIST -> Match.list(fieldsOf(matcher.getList()));
       case LIST_OF -> Match.listOf(fieldOf(matcher.getListOf()));
+      case CONTAINS ->
+          Match.contains(
+              matcher.getContains().getMatchersList().stream().map(VectorsTest::fieldOf).toArray());
       case RECORD ->
           Match.record(
               Values.entries(matcher.getRecord().getEntriesMap(), each -> fieldOf((Matcher) each)));
