@@ -19,6 +19,12 @@ export interface FieldPath {
 /** Maximum length of the text of a path, in characters. */
 export const fieldPathLengthMax = 200;
 
+/**
+ * The name of a field is a JavaScript identifier. This is its regular expression, for the flag `u`. Replicas must
+ * not decide by it, because versions of Node.js know different letters.
+ */
+export const fieldNamePattern: string = String.raw`[\p{ID_Start}_$][\p{ID_Continue}$\u200c\u200d]*`;
+
 /** Skipping an entry of a record costs as much as comparing this many bytes (see `matching`). */
 const entryBytes = 8;
 

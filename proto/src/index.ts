@@ -25,6 +25,7 @@ export {
 export { FieldHashes, hashOfKey, hashOfPattern } from './field-hashes.ts';
 export {
   type FieldPath,
+  fieldNamePattern,
   fieldPathLengthMax,
   fieldPaths,
   isSamePath,

@@ -535,6 +535,18 @@ async function withSeats(table: string) {
   return { space, Seat, options: { database, table, columns: { soldAt: 'sold_at' } } };
 }
 
+test('a field and its column can have any identifier as their name', async (t) => {
+  const space = await newSpace('boxes');
+  postgres.sql(`create table boxes (_id bigint primary key, "größe" int, "$1" text, "名前" text);
+    insert into boxes values (1, 5, 'a', 'b')`);
+  const fields = { _id: m.int, größe: m.int, $1: m.string, 名前: m.string };
+  const Box = await space.define('box', { fields, key: '_id', unique: true });
+  t.is(await load(space, Box, { database, table: 'boxes' }), 1);
+  await using _ = writeBehind(space, Box, { database, table: 'boxes' });
+  await space.increment(Box.where({ _id: 1, $1: 'a' }), 'größe', 2);
+  await until(t, 'select concat("größe", "$1", "名前") from boxes', '7ab');
+});
+
 test('an existing table is loaded once, and written behind by key', async (t) => {
   const { space, Seat, options } = await withSeats('seats');
   await space.put(Seat({ id: 2, price: 20 }));

@@ -32,6 +32,19 @@ async def seats(space):
     return space
 
 
+async def test_a_name_can_be_any_identifier(space):
+    @dataclass
+    class Probe:
+        _id: int
+        größe: int
+        µs: int  # Python turns the micro sign into the Greek letter.
+
+    await space.define(Probe, key="_id", unique=True, priority="\u00b5s")
+    await space.write_many([Probe(2, 5, 1), Probe(1, 7, 2)])
+    assert await space.read(where(Probe), order_by="_id") == Probe(1, 7, 2)
+    assert await space.sum(where(Probe, größe=5), "\u00b5s") == 1
+
+
 async def test_a_name_works_wherever_a_position_does(seats):
     async def sell(tx):
         seat = await tx.take(where(Seat, state="free"), order_by="price")

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from ._awaiting import must_await
 from ._contract import TupletError, log, names, number
-from ._named import declared_tag, defined, definitions_of, is_type, path_of
+from ._named import declared_tag, defined, definitions_of, is_type, normalized, path_of
 from ._values import (
     Field,
     Fields,
@@ -169,12 +169,12 @@ class Grid(Queries):
         definition = dict(
             tags=map(value_of, [declared_tag(tag)] if is_type(tag) else _listed(tag)),
             fields=[{**each, "kind": f"KIND_{each['kind'].upper()}"} for each in fields],
-            key_fields=map(str, _listed(key)),
+            key_fields=map(normalized, _listed(key)),
             unique=unique,
             ordered=ordered,
             fair=fair,
             weights=[{"key": str(name), "weight": n} for name, n in (weights or {}).items()],
-            priority_field=str(priority),
+            priority_field=normalized(priority),
             concurrency=concurrency,
             rate={name: _rate_of(f"rate.{name}", text) for name, text in (rate or {}).items()},
             forbids_split=not split,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import types
+import unicodedata
 from datetime import datetime
 from functools import cache
 from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
@@ -84,12 +85,18 @@ def position_of(cls: type, name: str) -> int:
 def path_of(template: object, field: int | str) -> str:
     """Replaces the name at the start of a field by its position."""
     first, dot, inner = str(field).partition(".")
-    if not first[:1].isalpha():
+    if not first.isidentifier():
         return str(field)
     if not isinstance(template, Where):
         text = f"the name {first} needs a template with named fields"
         raise TupletError("FIELD_MISMATCH", text, "Use tuplet.where, or pass a position.")
-    return f"{position_of(template.type, first)}{dot}{inner}"
+    return f"{position_of(template.type, normalized(first))}{dot}{inner}"
+
+
+def normalized(field: int | str) -> str:
+    """Spells the name at the start of a field as Python spells identifiers: in the form NFKC."""
+    first, dot, inner = str(field).partition(".")
+    return f"{unicodedata.normalize('NFKC', first)}{dot}{inner}"
 
 
 def as_fields(given: Any) -> Any:

@@ -40,6 +40,13 @@ export class Naming implements Converter, Names {
 
   /** Throws if a type cannot be that of a field. */
   constructor(tag: Value, types: FieldTypes | readonly FieldDefinition[]) {
+    // In an object literal, this name sets the prototype, so the server would not see the field.
+    const prototype: unknown = Object.getPrototypeOf(types);
+    if (prototype instanceof Matcher || prototype instanceof Nullable) {
+      const message =
+        'a field cannot be called __proto__, because JavaScript reserves it; use another name';
+      throw errorFor('REQUEST_INVALID', message, { field: 'fields' });
+    }
     this.tag = tag;
     this.#fields = Array.isArray(types)
       ? types.map((definition) => ({ definition }))

@@ -10,6 +10,7 @@ import {
   encodeTemplate,
   FieldOffsets,
   Float,
+  fieldNamePattern,
   isProblem,
   Kind,
   type MatcherSpec,
@@ -161,6 +162,7 @@ export interface Converter {
 }
 
 const noNames: readonly Names[] = [];
+const nameStart = new RegExp(`^${fieldNamePattern}`, 'u');
 
 /** A checked template. Also converts the tuples that it finds. */
 export class PreparedTemplate implements Converter {
@@ -209,9 +211,9 @@ export class PreparedTemplate implements Converter {
   /** Converts a field to a path that begins with a position. Throws if a name is unknown. */
   pathOf(field: Field): string {
     const text = String(field);
-    if (/^-[a-z]/i.test(text))
+    if (text.startsWith('-') && nameStart.test(text.slice(1)))
       rejectOption('the field', text, 'a name; to reverse an order, pass descending: true');
-    if (!/^[a-z]/i.test(text)) return text;
+    if (!nameStart.test(text)) return text;
     const [path, ...others] = this.names.map(
       (each) => positionalPath(each.names, text) ?? each.rejectName(text),
     );

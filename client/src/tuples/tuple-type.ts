@@ -20,7 +20,8 @@ export interface FieldDefinition {
 
 /** Exists only as a type. A spread does not copy its member, so the compiler tells a tuple from a plain object. */
 export declare class Named<Tag = unknown> {
-  protected readonly $tag: Tag;
+  /** Not an identifier, so that no field has this name. */
+  protected readonly '#tag': Tag;
 }
 
 /** A tuple as an object with a property for each field. */

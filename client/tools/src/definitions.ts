@@ -7,7 +7,7 @@ import type {
   TagDefinition,
   Writable,
 } from '@tuplet/client';
-import { parseFieldPath, parseRate as rateOf, rateText } from '@tuplet/proto';
+import { fieldNamePattern, parseFieldPath, parseRate as rateOf, rateText } from '@tuplet/proto';
 import { InvalidArgumentError } from 'commander';
 import { formatTuple, formatValue } from './language/format.ts';
 import { typeText } from './language/named.ts';
@@ -17,11 +17,13 @@ import { valueToJson } from './value-json.ts';
 /** A definition whose fields are a list, as servers return them. */
 export type Definition = Omit<AnyDefinition, 'fields'> & Pick<TagDefinition, 'fields'>;
 
+const namedPath = new RegExp(String.raw`^${fieldNamePattern}(\.[^.]+)*$`, 'u');
+
 /** Parses a field such as `price`, `1` or `4.email`. */
 export function parseField(text: string): Field {
   const path = parseFieldPath(text);
   if (path !== undefined) return path.text.includes('.') ? path.text : path.field;
-  if (/^[a-z]\w*(\.[^.]+)*$/i.test(text)) return text;
+  if (namedPath.test(text)) return text;
   throw new InvalidArgumentError('A field looks like price or 1, or 4.email inside a record.');
 }
 

@@ -165,7 +165,7 @@ const misuses = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] => [
   [() => space.define('a', { fields: ['id'] }), /an object such as/],
   [() => space.define('a', { fields, key: 'ID' }), /one of the fields id, price, state, got "ID"/],
   [() => space.define('a', { fields, priority: 'state' }), /state .* needs a number/],
-  [() => space.define('a', { fields: { 'a.b': m.int } }), /letters, digits and underscores/],
+  [() => space.define('a', { fields: { 'a.b': m.int } }), /letters, digits, _ and/],
   [() => space.define('a', { ...withBuyer, key: 'buyer' }), /buyer .* cannot be nullable/],
   [() => space.define('a', { key: 'id' }), /a name needs a definition with fields/],
   [() => space.define(['a', 'b'], { fields }), /share a definition cannot have named fields/],
@@ -377,6 +377,38 @@ test('`contains` selects by a named list in each kind of call [2.15, 7.16]', asy
     );
   };
   await advanceUntil(node, calls());
+});
+
+test('a name can be any identifier, wherever a name can be used [7.15]', async (t) => {
+  const { space } = await startHouse(t);
+  const types = { _id: m.int, größe: m.int, 名前: m.record({}), $tag: m.int, constructor: m.int };
+  const Box = await space.define('box', {
+    fields: types,
+    key: '_id',
+    unique: true,
+    priority: '$tag',
+  });
+  const box = (_id: number) =>
+    Box({ _id, größe: 10 - _id, 名前: { höhe: _id }, $tag: _id, constructor: 0 });
+  await space.writeMany([box(1), box(2), box(3)]);
+  t.deepEqual(await space.get(Box, 2), box(2));
+  t.is((await space.read(Box.where(), { orderBy: 'größe' }))._id, 3);
+  t.is(await space.sum(Box.where(), '名前.höhe'), 6);
+  t.is(await space.sum(['box', m.rest], '3.höhe'), 6);
+  t.is(await space.increment(Box.where({ _id: 1, constructor: 0 }), '$tag', 8), 9);
+  t.is((await space.take(Box.where())).$tag, 9);
+  await t.throwsAsync(space.read(Box.where(), { orderBy: '-_id' }), { message: /descending/ });
+});
+
+test('a name that is no identifier, is too long or is __proto__ is rejected [7.15]', async (t) => {
+  const { space } = await startHouse(t);
+  const rejection = (types: Record<string, typeof m.int>) =>
+    messageOf(t, 'REQUEST_INVALID', () => space.define('box', { fields: types }));
+  for (const name of ['', '1a', 'a.b', 'a b', 'a\u00a0', 'a\u202e', '😀', '名'.repeat(22)])
+    t.regex(await rejection({ [name]: m.int }), /1 to 63 bytes/);
+  t.regex(await rejection({ ['__proto__']: m.int }), /cannot be called __proto__/);
+  t.regex(await rejection({ id: m.int, __proto__: m.int }), /cannot be called __proto__/);
+  await space.define('box', { fields: { ['名'.repeat(21)]: m.int } });
 });
 
 test('the SDK checks the contents of lists and records [7.15]', async (t) => {

@@ -87,3 +87,24 @@ test('commands use names, and `define`, `apply` and an export keep the fields', 
   await run('define', 'gpus', '--no-overtake');
   t.regex(await run('define', 'gpus', '--key', '1'), / 2 +--key 1 --no-overtake$/);
 });
+
+test('commands and an export accept any identifier as a name', async (t) => {
+  const [node, other] = await Promise.all([startRealTimeNode(), startRealTimeNode()]);
+  const folder = mkdtempSync(join(tmpdir(), 'tuplet-named-'));
+  t.teardown(async () => {
+    await Promise.all([node.close(), other.close()]);
+    rmSync(folder, { recursive: true });
+  });
+  const run = async (url: string, command: string): Promise<string> => {
+    const { out, said } = await runCommand([...command.split(' '), '-s', url]);
+    return [out, ...said].join('\n').trim();
+  };
+  await run(node.url, 'define box --fields _id:int,größe:int,$1:record --key _id --unique');
+  await run(node.url, 'write box,_id:1,größe:5,$1:{名前:1} box,größe:3,_id:2,$1:{名前:2}');
+  const file = join(folder, 'export.ndjson');
+  await runCommand(['export', file, '-s', node.url]);
+  await runCommand(['import', file, '-s', other.url]);
+  t.regex(await run(other.url, 'read box,$1:* --order-by größe'), /^box,2,3,/);
+  t.is(await run(other.url, 'sum box,größe:5 $1.名前'), '1');
+  t.regex(await run(other.url, 'count box,größe=5'), /write größe: instead/);
+});

@@ -14,7 +14,7 @@ import {
   templateBytes,
   type Writable,
 } from '@tuplet/client';
-import { kindNames, mostSimilar, positionalPath } from '@tuplet/proto';
+import { fieldNamePattern, kindNames, mostSimilar, positionalPath } from '@tuplet/proto';
 import { UsageError } from '../exit.ts';
 import { formatValue } from './format.ts';
 import { formatTemplate } from './format-template.ts';
@@ -29,7 +29,13 @@ interface Definitions {
 }
 
 /** A tag and a first name, such as `seat,id:`. */
-const namedStart = /\s*("(?:[^"\\]|\\.)*"|[^,;"[{]+),\s*[a-z]\w*\s*:/iy;
+const namedStart = new RegExp(
+  String.raw`\s*("(?:[^"\\]|\\.)*"|[^,;"[{]+),\s*${fieldNamePattern}\s*:`,
+  'uy',
+);
+
+/** A tag and a first name with the wrong sign, such as `seat,id=`. */
+const equalsStart = new RegExp(String.raw`^\s*([\w/-]+),\s*(${fieldNamePattern})=`, 'u');
 
 /** Like `parseTuple`. A nullable field that is not named becomes null. */
 export async function tupleIn(space: Definitions, text: string): Promise<readonly Writable[]> {
@@ -101,7 +107,7 @@ export async function positionIn(
 
 /** `seat,state=free` would be valid, with the string "state=free". */
 async function rejectEqualsSign(space: Definitions, text: string): Promise<void> {
-  const [, tag, name] = /^\s*([\w/-]+),\s*([a-z]\w*)=/i.exec(text) ?? [];
+  const [, tag, name] = equalsStart.exec(text) ?? [];
   if (tag === undefined) return;
   if (definitionOf(await space.definitions(), tag)?.fields?.some((each) => each.name === name))
     throw new UsageError(`write ${name}: instead of ${name}=, or put the string in double quotes`);

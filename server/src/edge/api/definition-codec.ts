@@ -5,6 +5,7 @@ import {
   encodeValue,
   eventTag,
   type FieldPath,
+  fieldNamePattern,
   fieldPathLengthMax,
   identityOfValue,
   Kind,
@@ -148,13 +149,19 @@ function fieldContradiction(definition: Definition): string | undefined {
   return mismatch && describeRejection(mismatch).message;
 }
 
+/** Bytes of the name of a field in UTF-8. PostgreSQL would shorten a longer name of a column. */
+const fieldNameBytesMax = 63;
+const fieldName = new RegExp(`^${fieldNamePattern}$`, 'u');
+
 function fieldDefinitionOf(message: contract.FieldDefinition): FieldDefinition {
   const { name, kind, nullable, values } = message;
   const fail = (text: string): never => reject('REQUEST_INVALID', 'definition.fields', text);
-  if (!/^[a-z]\w{0,62}$/i.test(name))
+  if (Buffer.byteLength(name) > fieldNameBytesMax || !fieldName.test(name))
     fail(
-      `a name must have 1 to 63 letters, digits and underscores, and begin with a letter, got ${valueText(name)}`,
+      `a name must have 1 to ${fieldNameBytesMax} bytes of letters, digits, _ and $, and cannot begin with a digit, got ${valueText(name)}`,
     );
+  if (name === '__proto__')
+    fail('a field cannot be called __proto__, because JavaScript reserves it; use another name');
   if (kind === Kind.NULL)
     fail(`field ${name} could only be null; give it a kind, and make it nullable`);
   if (values.length > 0 && kind !== Kind.STRING)

@@ -21,6 +21,15 @@ class GridTest extends ServerTestBase {
   private static final Template<Player> PLAYERS = Template.of(Player.class);
 
   @Test
+  void componentsCanHaveAnyIdentifier() throws Exception {
+    record Probe(long _id, long größe, String $ref) {}
+    space.define(Definition.of(Probe.class).key("_id").unique());
+    space.put(new Probe(1, 5, "a"));
+    var probe = Template.of(Probe.class).where("_id", 1L).where("$ref", "a");
+    assertEquals(Optional.of(7L), space.increment(probe, "größe", 2));
+  }
+
+  @Test
   void componentsNameTheFieldsOfKeysAndQueries() throws Exception {
     space.define(Definition.of(Player.class).key("name").unique());
     var ann = new Player("ann", 70, new Address("Rome"));
