@@ -10,6 +10,7 @@ import {
   encodeTemplate,
   FieldOffsets,
   Float,
+  fieldNamePattern,
   isProblem,
   Kind,
   type MatcherSpec,
@@ -161,6 +162,7 @@ export interface Converter {
 }
 
 const noNames: readonly Names[] = [];
+const nameStart = new RegExp(`^${fieldNamePattern}`, 'u');
 
 /** A checked template. Also converts the tuples that it finds. */
 export class PreparedTemplate implements Converter {
@@ -209,9 +211,9 @@ export class PreparedTemplate implements Converter {
   /** Converts a field to a path that begins with a position. Throws if a name is unknown. */
   pathOf(field: Field): string {
     const text = String(field);
-    if (/^-[a-z]/i.test(text))
+    if (text.startsWith('-') && nameStart.test(text.slice(1)))
       rejectOption('the field', text, 'a name; to reverse an order, pass descending: true');
-    if (!/^[a-z]/i.test(text)) return text;
+    if (!nameStart.test(text)) return text;
     const [path, ...others] = this.names.map(
       (each) => positionalPath(each.names, text) ?? each.rejectName(text),
     );
@@ -257,6 +259,8 @@ export const t: Matchers = {
       convert && ((value) => (Array.isArray(value) ? value.map(convert) : value)),
     );
   },
+  contains: (...elements) =>
+    new Matcher({ kind: 'contains', matchers: elements.map((each) => matcherOf(each).spec) }),
   record: (fields) => {
     const matchers = Object.entries(fields).map(([key, field]) => [key, matcherOf(field)] as const);
     const entries = new Map(matchers.map(([key, matcher]) => [key, matcher.spec]));
@@ -326,6 +330,12 @@ export interface Matchers {
   listOf<const Element extends Matcher<unknown> | Writable>(
     element: Element,
   ): Matcher<MatchedField<Element>[]>;
+  /**
+   * A list that has a matching element for each argument: `t.contains('gpu', t.prefix('eu-'))`. One
+   * element can serve several arguments. Without arguments, every list matches. Takes up to 256
+   * arguments, but only a few matchers among them (semantics 2.16).
+   */
+  contains(...elements: readonly (Matcher<unknown> | Writable)[]): Matcher<unknown[]>;
   /**
    * A record that has at least these keys, with matching values. `t.record({})` matches any record.
    */

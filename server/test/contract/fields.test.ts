@@ -165,7 +165,7 @@ const misuses = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] => [
   [() => space.define('a', { fields: ['id'] }), /an object such as/],
   [() => space.define('a', { fields, key: 'ID' }), /one of the fields id, price, state, got "ID"/],
   [() => space.define('a', { fields, priority: 'state' }), /state .* needs a number/],
-  [() => space.define('a', { fields: { 'a.b': m.int } }), /letters, digits and underscores/],
+  [() => space.define('a', { fields: { 'a.b': m.int } }), /letters, digits, _ and/],
   [() => space.define('a', { ...withBuyer, key: 'buyer' }), /buyer .* cannot be nullable/],
   [() => space.define('a', { key: 'id' }), /a name needs a definition with fields/],
   [() => space.define(['a', 'b'], { fields }), /share a definition cannot have named fields/],
@@ -334,6 +334,82 @@ testWithSeats(
   },
   1,
 );
+
+test('`contains` selects by a named list in each kind of call [2.15, 7.16]', async (t) => {
+  const { space, node } = await startHouse(t);
+  const types = { id: m.int, skills: m.listOf(m.string), jobs: m.int };
+  const Agent = await space.define('agent', { fields: types, ...byId });
+  const knows = (...skills: string[]) => Agent.where({ skills: m.contains(...skills) });
+  const add = (id: number, ...skills: string[]) => space.put(Agent({ id, skills, jobs: 0 }));
+  const calls = async (): Promise<void> => {
+    const events = space.notify(knows('go'));
+    await events.ready;
+    const waiting = space.take(knows('go', 'sql'));
+    await add(1, 'sql');
+    await add(2, 'go');
+    await add(3, 'sql', 'c', 'go');
+    const skills: string[] = (await waiting).skills;
+    t.deepEqual(skills, ['sql', 'c', 'go']);
+    for await (const event of events) {
+      t.like(event, { tuple: { id: 2 } });
+      break;
+    }
+    const raise = (id: number) =>
+      space.increment(Agent.where({ id, skills: m.contains('go') }), 'jobs', 5);
+    t.deepEqual([await raise(1), await raise(2)], [undefined, 5]);
+    await using _ = space.worker(knows('sql'), ({ id }) => [['done', id]]);
+    t.deepEqual(await space.take(['done', m.int]), ['done', 1]);
+    const seen: (number | undefined)[] = [];
+    let onRead = (): void => {};
+    const added = new Promise<void>((resolve) => {
+      onRead = resolve;
+    }).then(() => add(4, 'go', 'c'));
+    await space.transact(async (tx) => {
+      seen.push((await tx.readIfExists(knows('c')))?.id);
+      onRead();
+      await added;
+      tx.write(['checked']);
+    });
+    t.deepEqual(seen, [undefined, 4], 'a new match is a conflict');
+    t.regex(
+      await messageOf(t, 'FIELD_MISMATCH', () => space.count(Agent.where({ id: m.contains(1) }))),
+      /field id .* the kind list/,
+    );
+  };
+  await advanceUntil(node, calls());
+});
+
+test('a name can be any identifier, wherever a name can be used [7.15]', async (t) => {
+  const { space } = await startHouse(t);
+  const types = { _id: m.int, größe: m.int, 名前: m.record({}), $tag: m.int, constructor: m.int };
+  const Box = await space.define('box', {
+    fields: types,
+    key: '_id',
+    unique: true,
+    priority: '$tag',
+  });
+  const box = (_id: number) =>
+    Box({ _id, größe: 10 - _id, 名前: { höhe: _id }, $tag: _id, constructor: 0 });
+  await space.writeMany([box(1), box(2), box(3)]);
+  t.deepEqual(await space.get(Box, 2), box(2));
+  t.is((await space.read(Box.where(), { orderBy: 'größe' }))._id, 3);
+  t.is(await space.sum(Box.where(), '名前.höhe'), 6);
+  t.is(await space.sum(['box', m.rest], '3.höhe'), 6);
+  t.is(await space.increment(Box.where({ _id: 1, constructor: 0 }), '$tag', 8), 9);
+  t.is((await space.take(Box.where())).$tag, 9);
+  await t.throwsAsync(space.read(Box.where(), { orderBy: '-_id' }), { message: /descending/ });
+});
+
+test('a name that is no identifier, is too long or is __proto__ is rejected [7.15]', async (t) => {
+  const { space } = await startHouse(t);
+  const rejection = (types: Record<string, typeof m.int>) =>
+    messageOf(t, 'REQUEST_INVALID', () => space.define('box', { fields: types }));
+  for (const name of ['', '1a', 'a.b', 'a b', 'a\u00a0', 'a\u202e', '😀', '名'.repeat(22)])
+    t.regex(await rejection({ [name]: m.int }), /1 to 63 bytes/);
+  t.regex(await rejection({ ['__proto__']: m.int }), /cannot be called __proto__/);
+  t.regex(await rejection({ id: m.int, __proto__: m.int }), /cannot be called __proto__/);
+  await space.define('box', { fields: { ['名'.repeat(21)]: m.int } });
+});
 
 test('the SDK checks the contents of lists and records [7.15]', async (t) => {
   const { space } = await startHouse(t);

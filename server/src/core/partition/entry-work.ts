@@ -133,7 +133,7 @@ function changeWork(state: GridParts, space: SpaceId, { action, target }: PartCh
       return keyWork(state, space, action.key);
     case 'increment':
     case 'update':
-      return action.template.alternatives.length * targetWork;
+      return action.template.passes * targetWork;
     case 'cancel':
       return jobsWork(state, [action.job]);
     case 'take':
@@ -152,7 +152,7 @@ function changeWork(state: GridParts, space: SpaceId, { action, target }: PartCh
 function stepCheckWork(state: GridParts, row: Row, { name, wait }: Step): number {
   const stored = state.jobs.of(row).steps.find((step) => step.name === name);
   const isCompared = wait?.template && stored?.tuples && stored.wait?.template !== wait.template;
-  const passes = isCompared ? nestedFactor * templateOf(wait).alternatives.length : 1;
+  const passes = isCompared ? nestedFactor * templateOf(wait).passes : 1;
   return Math.min(passes * jobWork(state, row), state.limits.entryWorkMax);
 }
 
