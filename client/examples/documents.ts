@@ -44,7 +44,7 @@ const splitter = space.worker(
     if (newest !== undefined && Number(newest[3]) >= version) return;
     // A version that is already finished is still announced, before this one.
     const work = t.oneOf('chunk', 'vector', 'join');
-    await space.cancel([work, tenant, name, t.lessThan(version), t.rest]);
+    await space.delete([work, tenant, name, t.lessThan(version), t.rest]);
     const chunks = text.match(chunkPattern) ?? [];
     await claim.complete((tx) => {
       tx.put(['newest', tenant, name, version]);
@@ -115,9 +115,9 @@ async function route(request: IncomingMessage): Promise<number> {
 
 async function deleteTenant(tenant: string): Promise<void> {
   // This also removes the results that running jobs write meanwhile.
-  await space.cancel([t.not('announce'), tenant, t.rest]);
+  await space.delete([t.not('announce'), tenant, t.rest]);
   // `cancel` would not wait for a webhook that is being sent. A stopped job stays until it has ended.
-  await space.jobs.stop(['announce', tenant, t.rest], 'the tenant was deleted');
+  await space.cancel(['announce', tenant, t.rest], { reason: 'the tenant was deleted' });
   while ((await space.count(['announce', tenant, t.rest])) > 0) await pause(100);
 }
 

@@ -17,7 +17,8 @@ await client.admin.createSpace('checkout', { ifNotExists: true });
 const space = client.space('checkout');
 await space.define('order', { rate: { total: '5/s' } });
 for (const item of process.argv.slice(2)) {
-  if (item.startsWith('cancel:')) await space.jobs.stop(['order', item.slice(7)], 'cancelled');
+  if (item.startsWith('cancel:'))
+    await space.cancel(['order', item.slice(7)], { reason: 'cancelled' });
   // Writes only new orders, so that you can start the program again with the same arguments.
   else
     await space.transact(async (tx) => {
@@ -42,8 +43,11 @@ const worker = space.worker(
     deadlineMs: 3_600_000,
     claimTimeoutMs: 60_000,
     onDead: async ([, item], reason, claim) => {
+      const shipment = claim.steps.get('ship');
+      if (shipment?.result) return [['ended', item, 'shipped']];
+      if (shipment?.isDone === false)
+        await claim.step('void', (key) => call('void', shipment.key, key));
       // A step that has begun returns its stored result, or runs again with the same key.
-      if (claim.steps.has('ship') && (await ship(item, claim))) return [['ended', item, 'shipped']];
       const payment = claim.steps.has('charge') && (await charge(item, claim));
       if (payment) await claim.step('refund', (key) => call('refund', payment, key));
       return [['ended', item, payment ? 'refunded' : 'not charged', reason]];

@@ -62,7 +62,7 @@ async function checkout(order: Order, claim: Claim<Order>) {
     ...seats.map((seat) => FreeSeat({ id: seat })),
   ];
   const timeoutMs = Number(HOLD_MS);
-  const confirmed = await claim.waitFor('hold', Confirmed.where({ id }), { timeoutMs });
+  const confirmed = await claim.waitFor('hold', Confirmed.where({ id }), { waitMs: timeoutMs });
   if (!confirmed) return giveBack('lapsed');
   log(`charging ${id}`);
   const cost = count * price;

@@ -73,7 +73,7 @@ export function call(
         }),
       );
     case 'cancel':
-      return space.cancel(asked.tupleId ?? 0, limits).then((cancelled) => ok({ cancelled }));
+      return space.delete(asked.tupleId ?? 0, limits).then((cancelled) => ok({ cancelled }));
     default:
       return unreachable(operation);
   }

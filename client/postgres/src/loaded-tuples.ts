@@ -125,7 +125,7 @@ export class LoadedTuples {
 
   /** Removes the journal of a complete load. */
   async removeJournal({ journal }: Pick<Loaded, 'journal'>): Promise<void> {
-    await this.#space.cancel([...this.#journal, journal, t.any] as Pattern);
+    await this.#space.delete([...this.#journal, journal, t.any] as Pattern);
   }
 
   /** Undoes the changes in all journals. */

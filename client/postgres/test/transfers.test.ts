@@ -635,7 +635,7 @@ test('a row that a foreign key keeps is rejected, and the others continue', asyn
     'create table tickets (seat bigint references referenced); insert into tickets values (1)',
   );
   await load(space, Seat, options);
-  await space.cancel(Seat.where());
+  await space.delete(Seat.where());
   await using _ = writeBehind(space, Seat, { ...options, onFailure: () => {} });
   await until(t, 'select count(*) from referenced', '1');
   t.is(await answerTo("select id from tuplet_rejected where name = 'referenced'"), '1');
@@ -720,7 +720,7 @@ test('long keys, unique columns and the spelling of unchanged values survive a w
   // The lock collects the next changes in one batch.
   const other = await database.connect();
   await other.query("begin; select from people where email = 'long' for update");
-  await space.cancel(Person.where({ email: 'long' }));
+  await space.delete(Person.where({ email: 'long' }));
   for (const [name, email] of [
     ['ann', 'a2@x'],
     ['bob', 'b2@x'],
@@ -771,7 +771,7 @@ test('a load starts over after an interruption, and no write-behind begins befor
 test('a load restarts no job that was stopped or has steps', async (t) => {
   const { space, Seat, options } = await withSeats('begun');
   await load(space, Seat, options);
-  await space.jobs.stop(Seat.where({ id: 550 }), 'the customer has left');
+  await space.cancel(Seat.where({ id: 550 }), { reason: 'the customer has left' });
   const claim = await space.claim(Seat.where({ id: 560 }));
   await claim.step('charge', () => 1);
   await claim.release({ retryInMs: hourMs });
@@ -780,7 +780,7 @@ test('a load restarts no job that was stopped or has steps', async (t) => {
     const message = new RegExp(`{"id":${id}}: its tuple is a job`);
     await t.throwsAsync(load(space, Coded, options), { message });
     t.is(await space.count(Coded.where({ code: m.string })), 0);
-    await space.cancel(Coded.where({ id }));
+    await space.delete(Coded.where({ id }));
   }
   t.is(await load(space, Coded, options), 600);
 });
@@ -1097,7 +1097,7 @@ parallel(
     await space.writeMany(
       Array.from({ length: 1_000 }, (_, at) => Item({ id: 3 + at, value: 'x' })),
     );
-    await space.cancel(Item.where({ id: m.between(3, 1_001) }));
+    await space.delete(Item.where({ id: m.between(3, 1_001) }));
     await space.delete(Item, 1);
     await writing.close();
     t.deepEqual([await rows(), failures], ['2:c 1002:x', []]);

@@ -260,7 +260,11 @@ test('an invalid option is rejected with its name, limit and value', async (t) =
   await rejected(wrong({ onUnconfirmed: true }), 'onUnconfirmed', /a function, got true$/);
   await rejected(() => jobs.take(['a'], 5_000 as never), 'options', /an object .*, got 5000$/);
   await rejected(() => jobs.takeIfExists(['a'], 5_000 as never), 'options', /got 5000$/);
-  await rejected(() => jobs.claimMany(['a'], 0), 'limit', /from 1 to 1000, got 0$/);
+  await rejected(
+    () => jobs.claimMany(['a'], { limit: 0, min: 1 }),
+    'limit',
+    /from 1 to 1000, got 0$/,
+  );
   await rejected(
     () => jobs.takeMany(['a'], { limit: 1_001 }),
     'limit',
@@ -323,7 +327,7 @@ const ofSpace = (
   readEach: (wrong) => space.readEach(['a'], wrong).next(),
   view: (wrong) => space.view(['a'], wrong),
   takeIfExists: (wrong) => space.takeIfExists(['a'], wrong),
-  claimMany: (wrong) => space.claimMany(['a'], 2, wrong),
+  claimMany: (wrong) => space.claimMany(['a'], { limit: 2, min: 1, ...wrong }),
   takeMany: (wrong) => space.takeMany(['a'], wrong),
   claim: (wrong) => space.claim(['a'], wrong),
   transact: (wrong) => space.transact((tx) => tx.write(['a']), wrong),
@@ -342,13 +346,13 @@ const ofSpace = (
   min: (wrong) => space.min(['a'], 1, wrong),
   max: (wrong) => space.max(['a'], 1, wrong),
   renew: (wrong) => space.renew(1, 5, wrong),
-  cancel: (wrong) => space.cancel(1, wrong),
+  cancel: (wrong) => space.delete(1, wrong),
   notify: (wrong) => space.notify(['a'], wrong),
 });
 const ofGroups = (space: Space) => [
   {
     redrive: (wrong) => space.jobs.redrive(['a'], wrong),
-    stop: (wrong) => space.jobs.stop(['a'], 'b', wrong),
+    stop: (wrong) => space.cancel(['a'], { reason: 'b', ...wrong }),
     history: (wrong) => space.jobs.history(['a'], wrong),
   } satisfies Calls<Space['jobs']>,
   {

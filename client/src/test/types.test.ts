@@ -101,9 +101,9 @@ async function storedTypes(something: unknown): Promise<void> {
   expectTypeOf(await space.take(['reading', reading])).toEqualTypeOf<
     ['reading', { value: number }]
   >();
-  expectTypeOf(await space.cancel(['job', t.any])).toEqualTypeOf<number>();
-  expectTypeOf(await space.cancel(5)).toEqualTypeOf<boolean>();
-  expectTypeOf(await space.cancel(await space.write(['b']))).toEqualTypeOf<boolean>();
+  expectTypeOf(await space.delete(['job', t.any])).toEqualTypeOf<number>();
+  expectTypeOf(await space.delete(5)).toEqualTypeOf<boolean>();
+  expectTypeOf(await space.delete(await space.write(['b']))).toEqualTypeOf<boolean>();
   // @ts-expect-error a Map in a record is no value
   await space.write(['job', { a: [new Map()] }]);
   // @ts-expect-error one tuple is not a list of tuples

@@ -15,7 +15,7 @@ async function finish(client: Client, from: number, to: number): Promise<void> {
   const order = (at: number) => ['order', from + at, 'x'.repeat(900)];
   await shop.writeMany(Array.from({ length: to - from }, (_, at) => order(at)));
   for (let left = to - from; left > 0; ) {
-    const claims = await shop.claimMany(['order', f.rest], left);
+    const claims = await shop.claimMany(['order', f.rest], { limit: left, min: 1 });
     await Promise.all(claims.map((claim) => claim.complete()));
     left -= claims.length;
   }

@@ -141,7 +141,7 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
     }),
   count: (c, { space }) => space.count(toTemplate(c.template)),
   cancel: (c, { space }) =>
-    c.tupleId ? space.cancel(c.tupleId).then(Number) : space.cancel(toTemplate(c.template)),
+    c.tupleId ? space.delete(c.tupleId).then(Number) : space.delete(toTemplate(c.template)),
   async 'jobs.redrive'(c, { space }) {
     if (!c.tupleId) return space.jobs.redrive(toTemplate(c.template));
     // This SDK needs a tuple that it has read.
@@ -151,8 +151,8 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   },
   'jobs.stop': (c, { space }) =>
     c.tupleId
-      ? space.jobs.stop(c.tupleId, c.reason).then(Number)
-      : space.jobs.stop(toTemplate(c.template), c.reason),
+      ? space.cancel(c.tupleId, { reason: c.reason }).then(Number)
+      : space.cancel(toTemplate(c.template), { reason: c.reason }),
   async 'jobs.history'(c, { space }) {
     const jobs = [];
     for await (const { tuple, outcome } of space.jobs.history(toTemplate(c.template)))

@@ -175,7 +175,7 @@ test.serial("three clicks retry today's broken connections, but no other failure
   const shop = scene.client.space('shop');
   const refund = ['refund', m.int] as const;
   await shop.writeMany(Array.from({ length: 12 }, (_, at) => ['refund', at]));
-  t.teardown(() => shop.cancel(refund));
+  t.teardown(() => shop.delete(refund));
   await open(addresses.overview);
   for (const reason of ['card 1 declined', ...Array(11).fill('connection reset by 10.0.0.9')])
     await (await shop.claim(refund)).fail(reason, { retry: false });
@@ -293,7 +293,7 @@ test.serial(
     t.true(await page.getByRole('button', { name: 'Retry' }).isDisabled());
     await page.getByLabel('Select call,4711').check();
     t.true(await page.getByRole('button', { name: 'Retry' }).isEnabled());
-    t.is(await scene.mail.cancel(['call', m.int]), 2);
+    t.is(await scene.mail.delete(['call', m.int]), 2);
   },
 );
 
@@ -351,7 +351,7 @@ test.serial('all matches of a search are cancelled in two clicks, but no later o
   );
   await page.getByRole('button', { name: 'Delete 3 jobs' }).click();
   await said('Deleted 3 jobs');
-  t.is(await scene.mail.cancel(['letter', m.int]), 2);
+  t.is(await scene.mail.delete(['letter', m.int]), 2);
 });
 
 test.serial(
@@ -464,7 +464,7 @@ test.serial('hostile tuples are only shown', async (t) => {
     'x'.repeat(1_000_000),
   ];
   await space.write(['text', ...texts]);
-  t.teardown(() => space.cancel(['text', m.rest]));
+  t.teardown(() => space.delete(['text', m.rest]));
   await open(addresses.empty);
   const harmful = page.locator('main :is(script, img, [onerror], [href^="javascript"])');
   await page.getByText('1–1 of 1').waitFor();

@@ -188,7 +188,7 @@ async function finishJobs(shop: Space): Promise<void> {
   await first.fail('the <b>carrier</b> does not answer', { retryInMs: 5 });
   await (await shop.claim(['order', t.rest])).complete();
   await shop.writeMany(Array.from({ length: 60 }, (_, at) => ['order', 100 + at]));
-  await shop.cancel(['order', t.int], { reason: 'out of stock' });
+  await shop.delete(['order', t.int], { reason: 'out of stock' });
 }
 
 /** The scheduler of the guide "Share scarce things", with a large training at the head of the queue. */

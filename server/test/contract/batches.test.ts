@@ -124,7 +124,7 @@ test('a job that crashes its process costs the others of its batch one crash [5.
 test('jobs of a batch can end with onDead, and its handler can stop the worker [5.23, 5.25]', async (t) => {
   const { space } = await startHouse(t);
   await writeJobs(space, 3);
-  await space.jobs.stop(['job', 1], 'rejected');
+  await space.cancel(['job', 1], { reason: 'rejected' });
   const worker = space.worker(
     job,
     async (jobs) => {

@@ -41,10 +41,10 @@ test('`cancel` removes all matching tuples, whatever their state [5.17]', async 
   await space.write(['job', 'delayed'], { delayMs: 60_000 });
   await space.write(['job', 'ready']);
   await space.writeMany([1, 2, 3].map((n) => ['mail', 'ann', n]));
-  t.is(await space.cancel(['job', m.string], { states: ['dead'] }), 1);
-  t.is(await space.cancel(['job', m.string]), 4);
-  t.is(await space.cancel(['job', m.string]), 0);
-  t.is(await space.cancel(['mail', 'ann', m.atLeast(2)]), 2, 'also those that wait for their turn');
+  t.is(await space.delete(['job', m.string], { states: ['dead'] }), 1);
+  t.is(await space.delete(['job', m.string]), 4);
+  t.is(await space.delete(['job', m.string]), 0);
+  t.is(await space.delete(['mail', 'ann', m.atLeast(2)]), 2, 'also those that wait for their turn');
   t.deepEqual(await space.readMany([m.rest], all), [['mail', 'ann', 1]]);
   t.like(await t.throwsAsync(claim.complete([['result']])), { reason: 'CLAIM_LOST' });
   t.is(await space.count(undefined, all), 1);
@@ -69,12 +69,12 @@ test('a worker stops at once if its tuple is cancelled, and reports no failure [
   for (const reason of ['the order was withdrawn', undefined]) {
     await space.write(['job', 1]);
     await space.take(['started']);
-    t.is(await space.cancel(job, reason === undefined ? {} : { reason }), 1);
+    t.is(await space.delete(job, reason === undefined ? {} : { reason }), 1);
   }
   // The worker is free for the next tuple only after it has stopped.
   await space.write(['job', 2]);
   await space.take(['started']);
-  await space.cancel(job);
+  await space.delete(job);
   await worker.close();
   t.like(reasons, [
     { reason: 'TUPLE_DELETED', message: 'the order was withdrawn' },
@@ -91,7 +91,7 @@ test('a handler that ignores the cancellation writes nothing, and has not failed
   const worker = space.worker(
     job,
     async () => {
-      await space.cancel(job, { reason: 'enough' });
+      await space.delete(job, { reason: 'enough' });
       return [['result']];
     },
     { onFailure: (error) => t.fail(String(error)) },
@@ -105,7 +105,7 @@ test('the error of a lost claim says that the tuple was cancelled, and why [5.18
   const { space } = await startHouse(t);
   await space.write(['job', 1]);
   const claim = await space.claim(job);
-  await space.cancel(job, { reason: 'enough' });
+  await space.delete(job, { reason: 'enough' });
   const error = await t.throwsAsync(claim.complete());
   t.like(error, { reason: 'CLAIM_LOST', cause: { reason: 'TUPLE_DELETED', message: 'enough' } });
   t.regex(error?.message ?? '', /^complete: the tuple was cancelled: enough$/);
@@ -118,17 +118,17 @@ test('`cancel` also accepts a single tuple, and then says whether it existed [3.
   await space.write(['job', 1]);
   const claim = await space.claim(job);
   t.is(claim.id, first.id);
-  t.is(await space.cancel(first), true);
-  t.is(await space.cancel(first), false);
-  t.is(await space.cancel(first.id, { reason: 'again' }), false);
+  t.is(await space.delete(first), true);
+  t.is(await space.delete(first), false);
+  t.is(await space.delete(first.id, { reason: 'again' }), false);
   t.like(await t.throwsAsync(claim.complete()), { reason: 'CLAIM_LOST' });
   await space.write(['job', 1]);
   const read = (await space.readIfExists(job)) ?? [];
-  t.is(await space.cancel(read), true, 'only this one, although the other is equal');
+  t.is(await space.delete(read), true, 'only this one, although the other is equal');
   t.is(await space.count(job), 1);
   const taken = await space.take(job);
-  t.is(await space.cancel(taken), false);
-  t.is<unknown, unknown>(await space.cancel([...taken]), 0, 'a copy is a template');
+  t.is(await space.delete(taken), false);
+  t.is<unknown, unknown>(await space.delete([...taken]), 0, 'a copy is a template');
 });
 
 test('without `claim`, Cancel leaves a claimed tuple to its worker [3.14]', async (t) => {
@@ -161,7 +161,7 @@ test('WatchClaim waits until a claim has ended [5.18]', async (t) => {
   await client.admin.createSpace('other');
   const third = await space.claim(job);
   const elsewhere = { space: 'other', claim: versionOf(third) };
-  await space.cancel(job, { reason: 'a secret' });
+  await space.delete(job, { reason: 'a secret' });
   t.is((await bare.failure(methods.watchClaim, elsewhere)).reason, 'CLAIM_LOST');
 });
 
@@ -172,7 +172,7 @@ test('cancels that wait in one space do not keep out those of another [5.29]', a
   const session = await BareSession.open(bare);
   const take = { space: jobs, template: template('account', 5), operation: session.operation(1) };
   await bare.call(methods.take, take);
-  const cancels = Array.from({ length: 256 }, () => space.cancel([m.any, 5]));
+  const cancels = Array.from({ length: 256 }, () => space.delete([m.any, 5]));
   await client.admin.createSpace('other');
   t.is(await client.space('other').cancel([m.rest], { timeoutMs: 30_000 }), 0);
   await bare.call(SessionService.methods.closeSession, { sessionId: session.id });
@@ -187,8 +187,8 @@ test('the reasons of stops are cut off if they exceed the budget of their space 
   const jobs = Array.from({ length: 1_000 }, () => ['job', 1]);
   for (let written = 0; written < 40_000; written += jobs.length) await space.writeMany(jobs);
   await space.write(['job', 2]);
-  t.is(await space.jobs.stop(job, reason), 40_001);
-  await space.jobs.stop(await space.write(['job', 3]), reason);
+  t.is(await space.cancel(job, { reason }), 40_001);
+  await space.cancel(await space.write(['job', 3]), { reason });
   const reasons = [];
   for (const number of [1, 2, 3])
     reasons.push(metaOf(await space.readIfExists(['job', number]))?.job?.ending?.reason);
@@ -208,7 +208,7 @@ test('a cancel leaves nothing of a pipeline that runs in several partitions [5.2
   for (let tenant = 0; tenant < 10; tenant += 1) {
     await space.writeMany(Array.from({ length: 40 }, () => ['a', tenant]));
     await space.read(['c', tenant], { waitMs: Number.POSITIVE_INFINITY });
-    t.is(await space.cancel([m.string, tenant]), 40);
+    t.is(await space.delete([m.string, tenant]), 40);
     t.is(await space.count([m.string, tenant]), 0);
   }
 });
@@ -227,7 +227,7 @@ test('a worker notices the cancel of a job whose handler hangs without using its
       { onFailure: () => {} },
     );
   });
-  await space.cancel(job);
+  await space.delete(job);
   while (!claim.isLost) await pause(20);
   hanging.abort();
   t.like(claim.signal.reason, { reason: 'TUPLE_DELETED' });

@@ -431,7 +431,7 @@ test('dead tuples can be read, revived and discarded, however large they are [5.
   t.like(metaOf(dead ?? []), { state: 'dead', failures: 1, job: { reasons: ['no luck'] } });
   t.is(await space.jobs.redrive(['job', m.lessThan(2), m.any]), 2);
   t.deepEqual((await space.claim(['job', m.int, m.any])).failures, 0);
-  t.is(await space.cancel(['job', m.rest], { states: ['dead'] }), 3);
+  t.is(await space.delete(['job', m.rest], { states: ['dead'] }), 3);
   t.is(await space.jobs.redrive(['job', m.rest]), 0);
   t.is(await space.count(undefined, { states: ['dead'] }), 1);
 });
@@ -485,7 +485,7 @@ test('`redrive` can retry tuples later [5.10]', async (t) => {
     await (await space.claim(job)).fail('broken', { retry: false });
   }
   t.is(await space.jobs.redrive(['job', 1], { retryInMs: 5_000 }), 1);
-  t.is(await space.cancel(['job', 2], { states: ['dead'] }), 1);
+  t.is(await space.delete(['job', 2], { states: ['dead'] }), 1);
   t.deepEqual(await space.readMany(job, { states: ['dead'] }), [['job', 3]]);
   t.is(await space.count(job, { states: ['ready'] }), 0);
   await node.advance(5_150);
@@ -593,8 +593,8 @@ test('`redrive` can retry one version of a tuple, or only tuples in one state [5
   await claim.complete();
   t.is(await space.jobs.redrive(job, { states: ['delayed'] }), 1);
   t.deepEqual(await space.takeMany(job), [['job', 3]]);
-  t.is(await space.cancel(job, { states: ['ready', 'delayed'] }), 0);
-  t.is(await space.cancel(job, { states: ['dead'] }), 1);
+  t.is(await space.delete(job, { states: ['ready', 'delayed'] }), 0);
+  t.is(await space.delete(job, { states: ['dead'] }), 1);
 });
 
 test('a space can have no failure limit [5.10]', async (t) => {

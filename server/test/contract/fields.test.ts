@@ -62,7 +62,7 @@ testWithSeats(
     });
     t.is(await space.count(free), 37);
     // The id of a seat is not that of its tuple.
-    t.true(await space.cancel((await space.get(Seat, 2)) ?? 0));
+    t.true(await space.delete((await space.get(Seat, 2)) ?? 0));
     t.is(await space.get(Seat, 2), undefined);
   },
   2,
@@ -133,7 +133,7 @@ const mismatches = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] =>
   [() => space.increment(Seat.where({ id: '1' }), 'price'), /id .* got the string "1"/],
   [() => space.increment(Seat.where({ id: 1 }), 'price', 0.5), /price is an int/],
   [() => space.increment(Seat.where({ id: 99 }), 'state'), /state .* needs a number/],
-  [() => space.cancel(Seat.where({ state: 'old' })), /state .* "old"/],
+  [() => space.delete(Seat.where({ state: 'old' })), /state .* "old"/],
   [() => space.notify(Seat.where({ id: 1.5 })).next(), /id .* got the float 1.5/],
   [() => space.view(Seat.where({ id: '1' })).then((view: Untyped) => view.done), /id .* "1"/],
   [() => space.worker(Seat.where({ state: 'new' }), () => {}).done, /state .* "new"/],
@@ -148,7 +148,7 @@ const misuses = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] => [
   [() => space.put(Seat, seat), /such as Seat\({ id: 1 }\)/],
   [() => Seat(seat, { leaseMs: 5 }), /pass options to the call/],
   [() => Seat.where({}, { limit: 1 }), /pass options to the call/],
-  [() => space.cancel(Seat.where(undefined)), /an object with id, price, state/],
+  [() => space.delete(Seat.where(undefined)), /an object with id, price, state/],
   [() => Seat.where({ price: m.atMost }), /price .* has a function/],
   [() => space.get(Seat.where({ id: 1 })), /followed by the key/],
   [() => space.read(Seat.where(), { orderBy: '-price' }), /descending: true/],
@@ -158,7 +158,7 @@ const misuses = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] => [
   [() => space.write([Seat(seat), Seat(seat)]), /pass several to writeMany/],
   [() => space.writeMany(Seat(seat)), /a list of tuples/],
   [() => space.delete(Seat(seat), 1), /followed by the key/],
-  [() => space.cancel(Seat(seat)), /a tuple that this SDK returned/],
+  [() => space.delete(Seat(seat)), /a tuple that this SDK returned/],
   [() => Seat(1, 30, 'free'), /an object with id, price, state/],
   [() => space.define('a', { fields: { id: 'int' } }), /id needs a kind such as t.int/],
   [() => space.define('a', { fields: { id: m.atLeast(0) } }), /cannot have ranges/],

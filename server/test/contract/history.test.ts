@@ -51,7 +51,7 @@ async function finish(space: Space, from: number, to: number, bytes = 0): Promis
   const order = (at: number) => ['order', at, { customer: `c${at}` }, 'x'.repeat(bytes)];
   await space.writeMany(Array.from({ length: to - from }, (_, at) => order(from + at)));
   for (let left = to - from; left > 0; ) {
-    const claims = await space.claimMany(orders, left);
+    const claims = await space.claimMany(orders, { limit: left, min: 1 });
     await Promise.all(claims.map((claim) => claim.complete()));
     left -= claims.length;
   }
@@ -155,8 +155,8 @@ test('each way in which a job can end is recorded once [13.2]', async (t) => {
   await (await shop.claim(['job', 'dead'])).fail('no stock', { retry: false });
   await shop.jobs.redrive(['job', 'dead']);
   await (await shop.claim(['job', 'dead'])).complete();
-  await shop.cancel(['job', 'cancelled'], { reason: 'not needed' });
-  await shop.jobs.stop(['job', 'stopped'], 'the customer has left');
+  await shop.delete(['job', 'cancelled'], { reason: 'not needed' });
+  await shop.cancel(['job', 'stopped'], { reason: 'the customer has left' });
   const fail = (): never => {
     throw new Error('declined');
   };

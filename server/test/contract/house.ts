@@ -193,7 +193,7 @@ export async function splitTag(client: Client, name: string, tag: string): Promi
   await space.writeMany(Array.from({ length: 100 }, (_, key) => [tag, key]));
   for (let splits = 0; splits < 3; splits += 1)
     await client.admin.splitPartition({ space: name, tag });
-  await space.cancel([tag, formal.int]);
+  await space.delete([tag, formal.int]);
 }
 
 /**

@@ -251,7 +251,7 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
   await isHeld;
   await node.advance(61_000);
   t.is(await space.takeIfExists(['job', 'taken']), undefined);
-  await space.jobs.stop(['job', 'stopped'], 'enough');
+  await space.cancel(['job', 'stopped'], { reason: 'enough' });
   t.is(await space.transact((tx) => tx.takeIfExists(['job', 'transacted'])), undefined);
   await space.put(['job', 'replaced']);
   space.worker(job, () => {}, { onDead: (_, __, { ending }) => [['ended', ending?.cause ?? '']] });

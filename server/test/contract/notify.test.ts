@@ -33,7 +33,7 @@ test('every kind of event is reported with its tuple, and only for matching tupl
   await bare.call(contract.SessionService.methods.closeSession, { sessionId: session.id });
   await space.increment(['job', 1], 1);
   await space.renew(id, 3_000);
-  await space.cancel((await space.write(['job', 3])).id);
+  await space.delete((await space.write(['job', 3])).id);
   await node.advance(3_200);
   await stream.until(() => stream.events.length === 7);
   const seen = stream.events.map(({ kind, stored: of }) => [kind, Buffer.from(of?.tuple ?? [])]);

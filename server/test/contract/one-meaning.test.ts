@@ -241,7 +241,7 @@ both('competing takes of several tuples get each one once [3.5]', async (t, bed)
 async function join(space: Space, timeoutMs = 3_600_000): Promise<AsyncDisposable> {
   await space.write(['parent']);
   return space.worker(['parent'], async (_, claim) => {
-    const parts = await claim.waitFor('parts', ['item', m.int, 7], { count: 6, timeoutMs });
+    const parts = await claim.waitFor('parts', ['item', m.int, 7], { count: 6, waitMs: timeoutMs });
     return [['joined', keysOf(parts ?? [])]];
   });
 }
@@ -400,7 +400,7 @@ for (const total of [1, 3, 10])
         node,
         Promise.all(numbers(total).map(() => space.claim(items))),
       );
-      t.deepEqual(await advanceUntil(node, space.claimMany(items, 5, { waitMs: 0 })), []);
+      t.deepEqual(await advanceUntil(node, space.claimMany(items, { limit: 5, waitMs: 0 })), []);
       t.is(await claimed(), total);
       await Promise.all(claims.map((claim) => claim.complete()));
     }
@@ -471,7 +471,7 @@ both('running jobs count towards a new total limit [7.14]', async (t, { space, n
   const running = await Promise.all(numbers(5).map(() => space.claim(items)));
   await space.define('item', { ...definition, concurrency: { total: 2 } });
   for (const claim of running.slice(1)) {
-    t.deepEqual(await advanceUntil(node, space.claimMany(items, 5, { waitMs: 1_000 })), []);
+    t.deepEqual(await advanceUntil(node, space.claimMany(items, { limit: 5, waitMs: 1_000 })), []);
     await claim.complete();
   }
   await advanceUntil(node, space.claim(items));
@@ -500,7 +500,7 @@ both('a stopped job does not block its ordered key for a list [5.27]', async (t,
   const { space } = bed;
   await space.define('job', { key: 1, ordered: true });
   await bed.spread('job');
-  await space.jobs.stop(await space.write(['job', 'a', 1]), 'no longer needed');
+  await space.cancel(await space.write(['job', 'a', 1]), { reason: 'no longer needed' });
   await space.write(['job', 'a', 2]);
   t.deepEqual(await advanceUntil(bed.node, space.takeMany(['job', m.rest])), [['job', 'a', 2]]);
 });
@@ -510,7 +510,7 @@ both('an answer holds 3.25 MiB of tuples, however many they are [1.20]', async (
   await bed.spread();
   await space.writeMany(numbers(1_000).map((key) => ['item', key, 'x'.repeat(3_330)]));
   t.is((await space.readMany(['item', m.rest])).length, 1_000);
-  await space.cancel(['item', m.rest]);
+  await space.delete(['item', m.rest]);
   await space.writeMany(numbers(4).map((key) => ['item', key, 'x'.repeat(860 * 1_024)]));
   const error = await t.throwsAsync(space.takeMany(['item', m.rest], { min: 4 }));
   t.like(error, { reason: 'REQUEST_TOO_LARGE' });
@@ -532,10 +532,10 @@ test('a cancel with a wrong field removes nothing in other partitions [7.16]', a
   await space.writeMany(numbers(8).map((at) => [`tag ${at}`, at]));
   for (const at of numbers(8)) {
     const wrong = m.union(['seat', m.string], [`tag ${at}`, m.int]);
-    t.like(await t.throwsAsync(space.cancel(wrong)), { reason: 'FIELD_MISMATCH' });
+    t.like(await t.throwsAsync(space.delete(wrong)), { reason: 'FIELD_MISMATCH' });
   }
   t.is(await space.count(), 8);
-  t.is(await space.cancel(m.union(...numbers(8).map((at) => [`tag ${at}`, m.int] as const))), 8);
+  t.is(await space.delete(m.union(...numbers(8).map((at) => [`tag ${at}`, m.int] as const))), 8);
 });
 
 both('the rate of a key remembers the takes from before a split [7.9]', async (t, bed) => {

@@ -260,9 +260,9 @@ test('renew extends a lease from now on or forever, and cancel removes the tuple
   t.is(renewed?.leaseEnd, undefined);
   await node.advance(60_000);
   t.is(await space.count(), 1);
-  t.true(await space.cancel(id));
+  t.true(await space.delete(id));
   t.is(await space.count(), 0);
-  t.false(await space.cancel(id));
+  t.false(await space.delete(id));
   t.is(await space.renew(id, 1_000), undefined);
 });
 

@@ -77,7 +77,10 @@ test('a batch under a limit prefers an urgent tuple to older ones [7.7]', async 
   const { space } = await startHouse(t);
   await space.define('job', { concurrency: { total: 2 } });
   for (const kind of ['a', 'b', 'urgent']) await space.write(['job', kind]);
-  const claims = await space.claimMany(m.prefer(['job', 'urgent'], ['job', m.string]), 2);
+  const claims = await space.claimMany(m.prefer(['job', 'urgent'], ['job', m.string]), {
+    limit: 2,
+    min: 1,
+  });
   t.true(claims.some(({ tuple: [, kind] }) => kind === 'urgent'));
 });
 
@@ -153,7 +156,7 @@ test('order, both limits, fairness and priority apply together [7.8, 7.9, 7.10, 
     ['job', 'cid', 2, 9],
   ]);
   const next = async (): Promise<string[]> => {
-    const claims = await space.claimMany(['job', m.rest], 10, { waitMs: 0 });
+    const claims = await space.claimMany(['job', m.rest], { limit: 10, waitMs: 0 });
     for (const claim of claims) await claim.complete();
     return claims.map(({ tuple }) => tuple.slice(1, 3).join(''));
   };
@@ -208,7 +211,9 @@ test('a tag that cannot split also shares one batch of claims by the weights [7.
   const { space } = await startHouse(t);
   await space.define('job', { key: 1, fair: true, weights: { ann: 3 }, split: false });
   await space.writeMany([...jobsOf('bob', 200), ...jobsOf('ann', 200)]);
-  const running = (await space.claimMany(['job', m.rest], 16)).map(({ tuple }) => tuple[1]);
+  const running = (await space.claimMany(['job', m.rest], { limit: 16, min: 1 })).map(
+    ({ tuple }) => tuple[1],
+  );
   t.is(running.filter((key) => key === 'ann').length, 12);
 });
 
@@ -219,7 +224,7 @@ test('jobs that no worker matches do not keep a limit from the others [7.8]', as
     await space.writeMany(Array(1_000).fill(['job', 'ann', 'pdf']));
   await space.writeMany([...Array(5).fill(['job', 'ann', 'mail']), ['job', 'bob', 'mail']]);
   const mails = ['job', m.string, 'mail'] as const;
-  const claims = await space.claimMany(mails, 5, { waitMs: 0 });
+  const claims = await space.claimMany(mails, { limit: 5, waitMs: 0 });
   t.deepEqual(claims.map(({ tuple }) => tuple[1]).sort(), ['ann', 'bob']);
   const waiting = space.claim(mails);
   await claims[0]?.complete();
@@ -242,7 +247,7 @@ test('a take of several tags mixes a queue with plain tuples by age [3.24, 7.8]'
     [m.oneOf('job', 'note'), m.int],
     [m.any, m.int],
   ] as const) {
-    const claims = await space.claimMany(template, 10);
+    const claims = await space.claimMany(template, { limit: 10, min: 1 });
     t.deepEqual(
       claims.map(({ tuple }) => tuple[1]),
       [1, 2, 3, 5],
@@ -285,7 +290,7 @@ test('`orderBy` chooses among the jobs that can run [3.39, 7.10]', async (t) => 
     ['job', 'bob', 2],
   ]);
   const claim = () =>
-    space.claimMany(['job', m.rest], 3, { orderBy: 2, descending: true, waitMs: 0 });
+    space.claimMany(['job', m.rest], { limit: 3, orderBy: 2, descending: true, waitMs: 0 });
   // Semantics 3.34: the first call can get fewer.
   const claims = [...(await claim()), ...(await claim())];
   t.deepEqual(

@@ -132,8 +132,8 @@ test('§3 increment, renew and cancel work [3.11, 3.14]', async (t) => {
   const current = (await space.readIfExists(['counter', m.int])) ?? [];
   t.is(await space.increment(['none', m.int], 1), undefined);
   t.truthy((await space.renew(current, 60_000))?.leaseEnd);
-  t.true(await space.cancel(current));
-  t.false(await space.cancel(current));
+  t.true(await space.delete(current));
+  t.false(await space.delete(current));
   t.is(await space.renew(current, 60_000), undefined);
 });
 

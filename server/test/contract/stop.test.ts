@@ -27,8 +27,8 @@ async function writeIdleJobs(space: Space): Promise<void> {
 test('a stopped job that waits goes to onDead at once, and never to its handler [5.26, 5.27]', async (t) => {
   const { space } = await startHouse(t);
   await writeIdleJobs(space);
-  t.is(await space.jobs.stop(job, 'too late'), 3);
-  t.is(await space.jobs.stop(job, 'the first reason counts'), 0);
+  t.is(await space.cancel(job, { reason: 'too late' }), 3);
+  t.is(await space.cancel(job, { reason: 'the first reason counts' }), 0);
   t.is(metaOf(await space.readIfExists(job))?.job?.ending?.reason, 'too late');
   space.worker(job, () => t.fail(), { onDead });
   t.deepEqual(await space.takeMany(ended, { min: 3 }), [
@@ -36,7 +36,7 @@ test('a stopped job that waits goes to onDead at once, and never to its handler 
     ['ended', 'delayed', 'too late', true, []],
     ['ended', 'ready', 'too late', true, []],
   ]);
-  t.is(await space.jobs.stop(job, 'none is left'), 0);
+  t.is(await space.cancel(job, { reason: 'none is left' }), 0);
 });
 
 test('no other take gets a stopped job: it is dead, also after each redrive [5.26, 5.27]', async (t) => {
@@ -44,11 +44,11 @@ test('no other take gets a stopped job: it is dead, also after each redrive [5.2
   await space.write(['job', 'dead']);
   await (await space.claim(job)).fail('no luck', { retry: false });
   await writeIdleJobs(space);
-  t.is(await space.jobs.stop(job, 'too late'), 4);
+  t.is(await space.cancel(job, { reason: 'too late' }), 4);
   const takes = [
     () => space.takeMany(job),
     () => space.takeMany([m.rest]),
-    async () => (await space.claimMany(job, 10, { waitMs: 0 })).map(({ tuple }) => tuple),
+    async () => (await space.claimMany(job, { limit: 10, waitMs: 0 })).map(({ tuple }) => tuple),
   ];
   for (const [at, take] of takes.entries()) {
     await space.jobs.redrive(job);
@@ -83,7 +83,7 @@ test('a handler learns of a stop, and its job ends whatever it returns [5.18, 5.
     const handler = async ([, way]: unknown[], claim: Claim<unknown>): Promise<never> => {
       const [result] = await Promise.all([
         ways[way as string]?.(claim),
-        space.jobs.stop(claim, 'enough'),
+        space.cancel(claim, { reason: 'enough' }),
       ]);
       return result as never;
     };
@@ -95,7 +95,7 @@ test('a handler learns of a stop, and its job ends whatever it returns [5.18, 5.
       else t.deepEqual(metaOf(await space.read(['job', way], dead))?.job?.reasons, ['enough']);
     }
     await worker.close();
-    await space.cancel(job);
+    await space.delete(job);
     t.is(await space.count(), 0);
   }
   t.deepEqual(errors, []);
@@ -106,9 +106,13 @@ test('after a stop, a handler that notices nothing writes no results [5.26]', as
   const events = space.notify(job, { kinds: ['completed', 'cancelled'] });
   await events.ready;
   await space.write(['job', 1]);
-  space.worker(job, (_, claim) => space.jobs.stop(claim, 'enough').then(() => [['next']]), {
-    onDead,
-  });
+  space.worker(
+    job,
+    (_, claim) => space.cancel(claim, { reason: 'enough' }).then(() => [['next']]),
+    {
+      onDead,
+    },
+  );
   t.deepEqual(await space.take(ended), ['ended', 1, 'enough', true, []]);
   t.is(await space.count(), 0);
   t.like((await events.next()).value, { kind: 'cancelled', outcome: 'stopped' });
@@ -123,7 +127,7 @@ test('a job that is stopped while it waits for its batch goes to onDead [5.25, 5
     onDead,
   });
   await space.read(job, { ...dead, states: ['claimed'] });
-  await space.jobs.stop(job, 'enough');
+  await space.cancel(job, { reason: 'enough' });
   await space.write(['job', 2]);
   t.deepEqual(await space.take(['ended', 1, m.rest]), ['ended', 1, 'enough', true, []]);
   t.deepEqual(await space.take(ended), ['ended', 2]);
@@ -133,9 +137,9 @@ test('a claim that is stopped still learns that its tuple is cancelled [5.17, 5.
   const { space } = await startHouse(t);
   await space.write(['job']);
   const claim = await space.claim(job);
-  await Promise.all([once(claim.signal, 'abort'), space.jobs.stop(claim, 'please')]);
+  await Promise.all([once(claim.signal, 'abort'), space.cancel(claim, { reason: 'please' })]);
   t.false(claim.isLost);
-  t.true(await space.cancel(claim, { reason: 'it hangs' }));
+  t.true(await space.delete(claim, { reason: 'it hangs' }));
   // A worker frees the slot of a handler that hangs only if its claim is lost.
   while (!claim.isLost) await pause(20);
   await t.throwsAsync(claim.complete(), { message: /: it hangs$/ });
@@ -146,8 +150,8 @@ test('a handler that is stopped and then cancelled has not failed [5.17, 5.26]',
   await space.write(['job']);
   const errors: unknown[] = [];
   const handler = async (_: unknown, claim: Claim<unknown>) => {
-    await Promise.all([once(claim.signal, 'abort'), space.jobs.stop(claim, 'please')]);
-    await space.cancel(claim);
+    await Promise.all([once(claim.signal, 'abort'), space.cancel(claim, { reason: 'please' })]);
+    await space.delete(claim);
     await space.write(['ended']);
     return [['result']];
   };
@@ -161,12 +165,12 @@ test('after stop has resolved, no step begins, and onDead is not interrupted [5.
   const { space } = await startHouse(t);
   await space.write(['job', 1]);
   const handler = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
-    await claim.step('charge', () => space.jobs.stop(job, 'cancelled'));
+    await claim.step('charge', () => space.cancel(job, { reason: 'cancelled' }));
     await claim.step('ship', () => t.fail());
   };
   space.worker(job, handler, {
     onDead: async (tuple, reason, claim) => {
-      await claim.step('refund', () => space.jobs.stop(job, 'again'));
+      await claim.step('refund', () => space.cancel(job, { reason: 'again' }));
       t.false(claim.signal.aborted);
       return onDead(tuple, reason, claim);
     },
@@ -178,7 +182,7 @@ test('a job that is stopped during its claim returns without a pause, but onDead
   const { space } = await startHouse(t);
   const written = await space.write(['job']);
   const claim = await space.claim(job);
-  t.true(await space.jobs.stop(written, ''));
+  t.true(await space.cancel(written, { reason: '' }));
   await claim.fail('no luck', { retryInMs: hourMs });
   t.like(metaOf(await space.readIfExists(job)), {
     job: { ending: { reason: 'the job was stopped' } },
@@ -199,7 +203,7 @@ test('a stopped job keeps its turn in an ordered key, but not its delay [5.26, 7
   await space.write(['job', 1, 'ann']);
   await space.write(['job', 2, 'ann'], { delayMs: hourMs });
   await space.write(['job', 3, 'ann']);
-  t.is(await space.jobs.stop(['job', 2, m.any], 'enough'), 1);
+  t.is(await space.cancel(['job', 2, m.any], { reason: 'enough' }), 1);
   space.worker(job, ([, number]) => [['ended', number as number]], { onDead });
   t.deepEqual(
     (await space.takeMany(ended, { min: 3 })).map((tuple) => tuple.slice(1, 3)),
@@ -211,8 +215,8 @@ test('stop reaches more jobs than one read returns [5.26]', async (t) => {
   const { space } = await startHouse(t);
   for (const part of [0, 600])
     await space.writeMany(Array.from({ length: 600 }, (_, at) => ['job', part + at]));
-  t.is(await space.jobs.stop(['job', m.atLeast(1)], 'enough'), 1_199);
-  await t.throwsAsync(space.jobs.stop(job, undefined as never), {
+  t.is(await space.cancel(['job', m.atLeast(1)], { reason: 'enough' }), 1_199);
+  await t.throwsAsync(space.cancel(job, { reason: undefined as never }), {
     message: /reason must be a string/,
   });
   t.deepEqual(await space.takeMany(job), [['job', 0]]);
@@ -226,7 +230,7 @@ test('a running job can be stopped or cancelled by its id after its lease has en
   const [stopped, cancelled] = [await space.claim(['late']), await space.claim(['late'])];
   await node.advance(2_000);
   t.deepEqual(
-    [await space.jobs.stop(stopped.id, 'enough'), await space.cancel(cancelled.id)],
+    [await space.cancel(stopped.id, { reason: 'enough' }), await space.delete(cancelled.id)],
     [true, true],
   );
   for (const claim of [stopped, cancelled]) await t.throwsAsync(claim.complete([['done']]));

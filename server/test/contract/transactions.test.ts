@@ -32,7 +32,7 @@ function testInLayouts(
         if (isSplit) {
           await space.writeMany(range(100).map((key) => ['record', key]));
           for (const _ of range(3)) await admin.splitPartition({ space: bank, tag: 'record' });
-          await space.cancel(['record', m.int]);
+          await space.delete(['record', m.int]);
         }
         // Holds and pauses end only while time passes.
         await advanceUntil(house.node, body(t, { ...house, space }));
@@ -416,7 +416,7 @@ testInLayouts(
       tx.put(['record', 1, amountOf(await tx.get('record', 1)) + 1]);
       // For the server, this is like an earlier copy of the same commit whose answer was lost.
       await other.put(['record', 1, 1]);
-      await other.cancel(claim.id);
+      await other.delete(claim.id);
     });
     t.deepEqual([(await errorOf(t, completion)).reason, runs], ['CLAIM_LOST', 1]);
   },
@@ -534,7 +534,7 @@ test('a claim continues if its completion fails because another claim has ended 
     ['machine', 1],
   ]);
   const [order, machine] = [await space.claim(['order', 1]), await space.claim(['machine', 1])];
-  await space.cancel(['machine', 1]);
+  await space.delete(['machine', 1]);
   t.is(
     (
       await errorOf(

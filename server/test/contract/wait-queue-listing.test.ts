@@ -93,7 +93,7 @@ test('a waiter in several partitions counts once, and their supply adds up [16.1
   await splitTag(client, 'jobs', 'seat');
   await space.writeMany(Array.from({ length: 20 }, (_, at) => ['seat', at]));
   space.worker(['party', m.string], (_, claim) =>
-    claim.waitFor('seats', ['seat', m.int], { count: 50, timeoutMs: 3_600_000 }).then(() => {}),
+    claim.waitFor('seats', ['seat', m.int], { count: 50, waitMs: 3_600_000 }).then(() => {}),
   );
   await waiting(space, ['party', 'ann'], ['party', 'bob']);
   const waiters = [{ step: 'seats', count: 50, takes: true }];

@@ -274,7 +274,7 @@ const situations: readonly Situation[] = [
       await market.join('small');
       await market.settle();
       t.deepEqual(market.served, []);
-      await market.cancel('large');
+      await market.delete('large');
       await market.untilServed(1);
       t.deepEqual(market.served, ['small']);
     },
@@ -409,7 +409,7 @@ const situations: readonly Situation[] = [
     except: ['no definition holds a record back'],
     async run(t, market) {
       await market.finish(supplyKeys(market, [1, 2, 3]));
-      await market.finish(market.space.jobs.stop(['seat', m.int, 1], 'withdrawn'));
+      await market.finish(market.space.cancel(['seat', m.int, 1], { reason: 'withdrawn' }));
       await market.reshape();
       await market.joinAll(['first', 'second']);
       await market.untilServed(2);
@@ -476,8 +476,8 @@ const situations: readonly Situation[] = [
     title: 'cancelled waiters leave the queue, and take nothing',
     async run(t, market) {
       await market.joinAll(['first', 'second', 'third', 'fourth']);
-      await market.cancel('first');
-      await market.cancel('third');
+      await market.delete('first');
+      await market.delete('third');
       await servesInOrder(t, market, 'second', 'fourth');
     },
   },
@@ -487,7 +487,7 @@ const situations: readonly Situation[] = [
     async run(t, market) {
       await market.joinAll(['cancelled', 'second']);
       const barrier = await wakeSlowly(market, 'cancelled');
-      await market.cancel('cancelled');
+      await market.delete('cancelled');
       barrier.open();
       await market.untilServed(1);
       t.deepEqual([market.served, await market.left()], [['second'], 0]);

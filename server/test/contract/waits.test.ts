@@ -86,7 +86,7 @@ test('a sleep and a timeout wake the job, which then takes no later match [5.32]
   const { id } = await space.write(['order', 1]);
   space.worker(order, async (_, claim) => {
     await claim.sleep('pause', 60_000);
-    const none = await claim.waitFor('parts', ['part'], { count: 2, timeoutMs: 60_000 });
+    const none = await claim.waitFor('parts', ['part'], { count: 2, waitMs: 60_000 });
     return [['done', none === undefined]];
   });
   await space.write(['part']);
@@ -118,9 +118,9 @@ test('a stop, a deadline and a cancel end a wait, and its matches stay [5.26, 5.
   await space.writeMany([1, 2, 3].map((id) => ['order', id]));
   for (const id of [1, 2, 3]) await waiting(space, id);
   t.is(await space.jobs.redrive(order), 0);
-  await space.jobs.stop(['order', 1], 'enough');
+  await space.cancel(['order', 1], { reason: 'enough' });
   t.deepEqual(await space.take(done), ['done', 'enough']);
-  await space.cancel(['order', 2]);
+  await space.delete(['order', 2]);
   await node.advance(60_000);
   t.regex(String(await space.take(done)), /missed its deadline/);
   await space.write(['answer']);
@@ -237,7 +237,7 @@ test('matches that an order or a rate holds back win at the timeout, also after 
     ),
   );
   space.worker(order, async ([, id], claim) => {
-    const vetoes = await claim.waitFor('vetoes', ['veto', id], { count: 2, timeoutMs: 600_000 });
+    const vetoes = await claim.waitFor('vetoes', ['veto', id], { count: 2, waitMs: 600_000 });
     return [['done', id, vetoes?.length ?? 0]];
   });
   for (const id of ids) await waiting(space, id);
@@ -256,7 +256,7 @@ test('a redrive of waiting jobs gives waits their new template, and keeps their 
   const deploy = (...rest: [] | [typeof m.rest]) =>
     space.worker(order, async ([, id], claim) => {
       if (id === 3) await claim.sleep('pause', 900_000);
-      const answer = await claim.waitFor('answer', ['answer', id, ...rest], { timeoutMs: 100_000 });
+      const answer = await claim.waitFor('answer', ['answer', id, ...rest], { waitMs: 100_000 });
       return [['done', id, answer !== undefined]];
     });
   const old = deploy();
@@ -293,7 +293,7 @@ test('an old worker leaves a job whose wider wait has taken a new kind of signal
   const old = space.worker(
     order,
     async (_, claim) => {
-      await claim.waitFor('answer', ['answer'], { timeoutMs: 0 });
+      await claim.waitFor('answer', ['answer'], { waitMs: 0 });
       throw new Error('it has timed out');
     },
     { onFailure },
@@ -326,7 +326,7 @@ test('a stored step never answers another question, even if the handler catches 
   const step: Ask = (its) => its.step('x', () => {});
   const sleep: Ask = (its) => its.sleep('x', 0);
   const match: Ask = (its) => its.waitFor('x', ['yes']);
-  const timeout: Ask = (its) => its.waitFor('x', ['no'], { timeoutMs: 0 });
+  const timeout: Ask = (its) => its.waitFor('x', ['no'], { waitMs: 0 });
   const changes: [string, Ask, Ask][] = [
     ['method', step, sleep],
     ['method', sleep, timeout],
@@ -401,7 +401,7 @@ test('a job is waiting while it waits for tuples or in a transaction, and delaye
   const { space } = await startHouse(t);
   await space.writeMany([1, 2, 3].map((id) => ['order', id]));
   await using _worker = space.worker(order, async ([, id], claim) => {
-    if (id === 1) await claim.waitFor('answer', ['answer'], { timeoutMs: 3_600_000 });
+    if (id === 1) await claim.waitFor('answer', ['answer'], { waitMs: 3_600_000 });
     else if (id === 2) await claim.complete((tx) => tx.take(['seat']));
     else await claim.sleep('pause', 3_600_000);
   });

@@ -106,7 +106,10 @@ export const ways: readonly Way[] = [
       amount: count,
       isJob: true,
       obtain: ({ claim, amount, options: { waitMs: timeoutMs = 3_600_000 } }) =>
-        present(claim, 'only a job can wait').waitFor('seats', seats, { count: amount, timeoutMs }),
+        present(claim, 'only a job can wait').waitFor('seats', seats, {
+          count: amount,
+          waitMs: timeoutMs,
+        }),
     }),
   ),
   {
@@ -368,13 +371,13 @@ export class Market {
   async cancel(name: string): Promise<void> {
     const waiter = this.waiter(name);
     waiter.aborter.abort();
-    if (waiter.way.isJob) await this.finish(this.space.cancel(['order', name, m.rest]));
+    if (waiter.way.isJob) await this.finish(this.space.delete(['order', name, m.rest]));
     await this.advance(0);
   }
 
   async stop(name: string): Promise<void> {
     this.waiter(name).aborter.abort();
-    await this.finish(this.space.jobs.stop(['order', name, m.rest], 'withdrawn'));
+    await this.finish(this.space.cancel(['order', name, m.rest], { reason: 'withdrawn' }));
   }
 
   async #obtain(waiter: Waiter, claim: Claim<unknown> | undefined): Promise<void> {

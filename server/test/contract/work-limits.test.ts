@@ -114,5 +114,5 @@ test('only a tag that always stays in memory can have a definition [7.3]', async
 
 test('a change of jobs by template limits the template, which each of its entries contains [10.15]', async (t) => {
   const { space } = await startHouse(t);
-  await t.throwsAsync(space.cancel(['job', 'x'.repeat(70_000)]), { message: /65536/ });
+  await t.throwsAsync(space.delete(['job', 'x'.repeat(70_000)]), { message: /65536/ });
 });

@@ -25,7 +25,7 @@ test('a job keeps its slot until the worker reports its end, also after a cancel
   await space.writeMany(jobs(4));
   const worker = new BareWorker(t, node.address, { concurrency: 2 });
   const first = await worker.job();
-  await space.cancel(['job', 0], { reason: 'not needed' });
+  await space.delete(['job', 0], { reason: 'not needed' });
   const why = await worker.first(({ interruptions }) => interruptions[0]?.why ?? undefined);
   t.like(readStatus(why), { reason: 'TUPLE_DELETED', message: 'not needed' });
   t.is(await count(space, 'ready'), 2);
@@ -263,8 +263,8 @@ test('a job that is stopped or cancelled while it waits for its batch does not r
   const start = { claimOptions: { batch: 4 }, batchWait: { seconds: 3_600 } };
   const worker = new BareWorker(t, node.address, start);
   for (const each of jobs(3)) await space.read(each, { states: ['claimed'], waitMs: Infinity });
-  await space.cancel(['job', 0]);
-  await space.jobs.stop(['job', 1], 'no longer needed');
+  await space.delete(['job', 0]);
+  await space.cancel(['job', 1], { reason: 'no longer needed' });
   await advanceUntil(node, space.read(job, { states: ['dead'], waitMs: 20_000 }));
   await space.writeMany(jobs(3, 3));
   const batch = [await worker.job(), await worker.job(), await worker.job(), await worker.job()];

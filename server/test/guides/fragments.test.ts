@@ -92,7 +92,7 @@ check(
   await space.writeMany([['free seat', 1], ['booking', 'ann']]);
   ${booking}
   while (await space.readIfExists(['free seat', 1])) continue;
-  await space.jobs.stop(['booking', 'ann'], 'cancelled');
+  await space.cancel(['booking', 'ann'], { reason: 'cancelled' });
   print([await space.take(['free seat', t.int]), await space.count()]);`,
   '[["free seat",1],0]',
 );
@@ -113,7 +113,7 @@ check(
   });
   await space.writeMany([['order', 'tea'], ['order', 'tea']]);
   const first = await space.take(['ended', t.string]);
-  await space.jobs.stop(['order', 'tea'], 'cancelled');
+  await space.cancel(['order', 'tea'], { reason: 'cancelled' });
   print([first, await space.take(['ended', t.string]), await space.read(['stock', t.rest])]);`,
   '[["ended","out of stock"],["ended","cancelled"],["stock","tea",1]]',
 );

@@ -55,7 +55,7 @@ test('a merge keeps the ids and the keys of tuples, also over a restart [6.17]',
   const { space, partitionCount } = await start(t, { disk: first.node.disk });
   t.is(await partitionCount(), 1);
   for (const [key, id] of ids.entries()) t.is((await space.put(['user', key, 'new'])).id, id);
-  for (const id of ids) t.true(await space.cancel(id));
+  for (const id of ids) t.true(await space.delete(id));
   t.is(await space.count(), 0);
 });
 
@@ -172,7 +172,7 @@ for (const change of [{ key: 2 }, { key: 1, unique: true }, { key: 1, split: fal
     const error = await t.throwsAsync(define, { message: /could not merge.* 4,096 tuples/ });
     t.like(error, { reason: 'DEFINITION_INVALID' });
     t.deepEqual((await space.definitions())[0], { tags: ['job'], key: 1, version: 1 });
-    await space.cancel(['job', m.atLeast(50), m.rest]);
+    await space.delete(['job', m.atLeast(50), m.rest]);
     await define();
     t.is(await partitionCount(), 1);
     t.is(await space.count(['job', m.rest]), 50);
@@ -319,8 +319,8 @@ test('a stop and a cancel count each job once while its partition changes [5.29]
   whileChurning(async (space) => {
     for (const _ of numbers(3)) {
       await space.writeMany(numbers(100).map((key) => ['job', key]));
-      t.is(await space.jobs.stop(['job', m.int], 'enough'), 100);
-      t.is(await space.cancel(['job', m.int]), 100);
+      t.is(await space.cancel(['job', m.int], { reason: 'enough' }), 100);
+      t.is(await space.delete(['job', m.int]), 100);
     }
   }));
 

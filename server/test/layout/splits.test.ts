@@ -64,7 +64,7 @@ test('a split divides the keys of a tag, and each tuple keeps its id [6.17]', as
     numbers(3).map((id) => ['user', id, '']),
   );
   await t.throwsAsync(space.write(['user', 7, 'again']), { message: /key/ });
-  t.true(await space.cancel(last.id));
+  t.true(await space.delete(last.id));
   t.is(await space.get('user', 399), undefined);
 });
 
@@ -141,7 +141,7 @@ test('a fair key that is alone in its partition gets no more jobs than others [7
   await space.define('job', { key: 1, fair: true });
   await split('job');
   const samples = await space.writeMany(numbers(40).map((key) => ['job', key]));
-  await space.cancel(['job', m.int]);
+  await space.delete(['job', m.int]);
   const keysIn = (partition: number): number[] =>
     numbers(40).filter((key) => partitionOfId(samples[key] ?? 0) === partition);
   const [alone = 0] = keysIn(1);
@@ -201,7 +201,7 @@ test('claims, transactions, waiting takes and waiting jobs continue in the new p
     { concurrency: 8 },
   );
   const takes = numbers(8).map((id) => space.take(['mail', id, 'for a take']));
-  const claims = await space.claimMany(users, 8);
+  const claims = await space.claimMany(users, { limit: 8, min: 1 });
   await split('user', 2);
   await split('mail', 2);
   for (const claim of claims) await claim.complete([['user', claim.tuple[1], 'completed']]);
@@ -422,7 +422,7 @@ test('a new definition applies to each partition of a tag [6.19]', async (t) => 
   await space.writeMany(numbers(40).map((at) => ['job', at % 20, at]));
   const claimed = [];
   for (const _ of numbers(3))
-    claimed.push(...(await space.claimMany(['job', m.rest], 40, { waitMs: 0 })));
+    claimed.push(...(await space.claimMany(['job', m.rest], { limit: 40, waitMs: 0 })));
   t.is(claimed.length, 20);
 });
 
@@ -513,7 +513,7 @@ test('a transaction has the same limit of work after a split [10.15]', async (t)
 test('a claim from before a split still commits with its own record in one entry [6.17]', async (t) => {
   const { space, split, partitions } = await start(t);
   await fillUsers(space, 20);
-  const claims = await space.claimMany(users, 20);
+  const claims = await space.claimMany(users, { limit: 20, min: 1 });
   await split('user');
   const entries = async (): Promise<number> =>
     (await partitions()).reduce((sum, { applied }) => sum + applied, 0);

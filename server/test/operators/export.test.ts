@@ -71,7 +71,7 @@ test('the jobs of a split tag keep their order through export and import', async
   await space.writeMany(jobs);
   const file = join(temporaryFolder(t), 'jobs.ndjson');
   await succeeds(t, 'export', file, '-s', url);
-  await space.cancel(['job', field.int]);
+  await space.delete(['job', field.int]);
   await succeeds(t, 'import', file, '-s', url);
   t.deepEqual<unknown, unknown>(await space.readMany(['job', field.int]), jobs);
 });

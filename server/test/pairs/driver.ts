@@ -447,7 +447,9 @@ class Driver {
     const jobs = byId ? [job] : this.model.matches(job);
     const target = (byId ? this.#meta(job)?.id : versionsOf(job)) as number;
     const answer =
-      how === 'stop' ? this.#space.jobs.stop(target, 'enough') : this.#space.cancel(target);
+      how === 'stop'
+        ? this.#space.cancel(target, { reason: 'enough' })
+        : this.#space.delete(target);
     const changed = jobs.filter(({ ending }) => how === 'cancel' || ending !== 'stopped');
     equal(await answer, byId || changed.length);
     this.model[how](jobs);

@@ -117,7 +117,7 @@ export class HeldWorker {
     if (outcome === 'sleep') await claim.sleep(outcome, times.sleepMs + laterMs);
     if (outcome === 'waitForOne') await claim.waitFor(outcome, signal);
     if (outcome === 'waitForTwo')
-      await claim.waitFor(outcome, signal, { count: 2, timeoutMs: times.waitMs + laterMs });
+      await claim.waitFor(outcome, signal, { count: 2, waitMs: times.waitMs + laterMs });
     if (outcome !== 'completeAndPay' && outcome !== 'takeSignal') return [['result', number]];
     await claim.complete(async (tx) => {
       if (outcome === 'takeSignal') await tx.take(signal);

@@ -27,7 +27,7 @@ test('calls, claims, leases and delays do not notice that the system clock is wr
     // Each end of a turn and each call looks at the clock.
     for (let call = 0; call < 20; call += 1) await space.write(['call', call]);
     offMs = 0;
-    t.is(await space.cancel(['call', f.int]), 20);
+    t.is(await space.delete(['call', f.int]), 20);
     t.false(job.signal.aborted);
     await job.complete([['answer', jumpMs]]);
     t.deepEqual(await waiting, ['answer', jumpMs]);
@@ -36,7 +36,7 @@ test('calls, claims, leases and delays do not notice that the system clock is wr
     const [delayed] = await space.readMany(['delayed'], { states: ['delayed'] });
     const dueMs = metaOf(delayed)?.job?.due?.toMilliseconds() ?? 0;
     t.true(dueMs - realMs() < 10 * 60_000 + 1_000, 'the delay has not changed');
-    t.is(await space.cancel(['delayed']), 1);
+    t.is(await space.delete(['delayed']), 1);
   }
   await node.close();
 });

@@ -49,7 +49,7 @@ async function fill(space: Space): Promise<void> {
 /** Changes the tuples of `fill`. */
 async function work(space: Space): Promise<void> {
   await space.renew(await space.readIfExists(['job', 'renewed']).then((job) => job ?? 0), hourMs);
-  await space.jobs.stop(['job', 'stopped'], 'the customer has cancelled');
+  await space.cancel(['job', 'stopped'], { reason: 'the customer has cancelled' });
   await (await space.claim(['job', 'failed'])).fail('no disk', { retryInMs: hourMs });
   for (const name of ['dead', 'redriven'])
     await (await space.claim(['job', name])).fail('never', { retry: false });
@@ -211,7 +211,7 @@ test('a step has the same key in a job, its copy, and a copy of that [3.38]', as
   };
   // The copy must get another id than its original.
   const [first] = await source.writeMany([['job'], ['job']]);
-  await source.cancel(first ?? 0);
+  await source.delete(first ?? 0);
   await imported(t, to, await exported(t, from));
   await third.copies.write([
     { tuple: ['job'], original: metaOf(await target.readIfExists(['job'])) ?? {} },
@@ -236,7 +236,7 @@ test('the copy of a job with steps to undo still waits for a worker with onDead 
   await source.read(['job'], { states: ['delayed'], waitMs: 60_000 });
   await worker.close();
   await imported(t, to, await exported(t, from));
-  await target.jobs.stop(['job'], 'too late');
+  await target.cancel(['job'], { reason: 'too late' });
   t.is(await target.claim(['job'], { waitMs: 0 }), undefined);
   t.is(await target.count(['job'], { states: ['dead'] }), 0);
   await using _ending = target.worker(['job'], () => t.fail(), { onDead });
@@ -249,7 +249,7 @@ test('the steps of a copy answer the same waits [3.38, 5.34]', async (t) => {
     space.worker(['job'], async (_, claim) => {
       await claim.step('ask', () => {});
       await claim.sleep('pause', 0);
-      await claim.waitFor('veto', ['veto', 'é'], { timeoutMs: 0 });
+      await claim.waitFor('veto', ['veto', 'é'], { waitMs: 0 });
       if (space === target) return [['done']];
       return claim.fail('enough', { retry: false });
     });

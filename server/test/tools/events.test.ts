@@ -68,7 +68,7 @@ test('the history of one tuple leaves out the others', async (t) => {
   const house = await startHouse(t);
   const { id } = await house.space.write(['job', 1]);
   await house.space.write(['job', 1]);
-  await house.space.cancel(id);
+  await house.space.delete(id);
   const { page } = await follow(t, house, { template: 'job,1', id, from: 'oldest' });
   t.deepEqual(kindsIn(await page.next()), [
     ['written', 'job,1'],

@@ -108,7 +108,7 @@ test('a stream tells KEDA when the first job comes and the last one goes', async
   t.deepEqual((await answers.next()).value, [{ result: false }]);
   const written = await space.write(['mail']);
   t.deepEqual((await answers.next()).value, [{ result: true }]);
-  await space.cancel(written);
+  await space.delete(written);
   t.deepEqual((await answers.next()).value, [{ result: false }]);
 });
 

@@ -61,7 +61,7 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
   const kept = client.space('kept');
   await kept.writeMany(Array.from({ length: 300 }, (_, at) => ['job', at, 'x'.repeat(500)]));
   await (await kept.claim(['job', 0, f.string])).fail('no stock', { retryInMs: 3_600_000 });
-  await kept.cancel(['job', f.int, f.string], { states: ['ready'] });
+  await kept.delete(['job', f.int, f.string], { states: ['ready'] });
 
   const shop = client.space('default');
   await admin.createSpace('readers', { maxReaderBytes: 2 ** 20 });
@@ -78,7 +78,7 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
   }
   await shop.define('index', { key: 1, unique: true });
   for (const version of [1, 2]) await shop.put(['index', 'page', version], { delayMs: 3_600_000 });
-  await shop.jobs.stop(['index', f.rest], 'the page is gone');
+  await shop.cancel(['index', f.rest], { reason: 'the page is gone' });
   const saved = await claimed('saved');
   await saved.transact('progress', (tx) => tx.write(['progress', 50]));
   await saved.release();
@@ -95,7 +95,7 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
     tx.write(['transfer', 1]);
   });
   await shop.claim(['cancelled', f.int]);
-  await shop.cancel(['cancelled', f.int], { reason: 'the customer has left' });
+  await shop.delete(['cancelled', f.int], { reason: 'the customer has left' });
   for await (const _ of shop.readEach(['account', f.string, f.int]));
   await shop.put(['index', 'running', 1]);
   const open = await shop.claim(['index', 'running', 1]);

@@ -178,13 +178,13 @@ async function planOf(
           throw new UsageError(
             `${now} tuples match now, so nothing was stopped; repeat the command, or add --yes`,
           );
-        return space.jobs.stop(template, reason ?? '');
+        return space.cancel(template, { reason: reason ?? '' });
       }
       // Only the call with a template also reaches the jobs that move meanwhile.
       const most = agreed !== undefined && (await count()) > agreed ? agreed : options.limit;
       if (most !== undefined) return each(await find(most));
       if (failed) return space.jobs.redrive(template, { states, ...retry });
-      return space.cancel(template, { states, ...told });
+      return space.delete(template, { states, ...told });
     },
   };
 }

@@ -189,7 +189,7 @@ async function changeAll(
   if (test === undefined && max === undefined)
     return action === 'redrive'
       ? space.jobs.redrive(template, { states: wanted })
-      : space.cancel(template, { states: wanted, ...options });
+      : space.delete(template, { states: wanted, ...options });
   const found: Version[] = [];
   for await (const tuple of readAll(space, template, wanted, action === 'redrive'))
     if (test?.(tuple) !== false && found.push(versionOf(tuple)) === max) break;

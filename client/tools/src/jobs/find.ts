@@ -104,7 +104,7 @@ export async function changeEach(
   for (let at = 0; at < tuples.length; at += manyMax) {
     const changes = tuples.slice(at, at + manyMax).map(async (one) => {
       if (action === 'redrive') return space.jobs.redrive(one, defined({ retryInMs }));
-      return space.cancel(one.id, defined({ reason }));
+      return space.delete(one.id, defined({ reason }));
     });
     changed += (await Promise.all(changes)).filter((isDone) => isDone).length;
   }

@@ -182,7 +182,7 @@ export const faultFeatures: Features = {
     async 'a worker learns of a cancellation that it has missed'(_, f) {
       const { run } = await f.startJob();
       f.proxy.dropAnswers();
-      await f.space.cancel(job);
+      await f.space.delete(job);
       f.proxy.cut();
       await run.next('interrupted');
       run.return();
@@ -284,7 +284,7 @@ export const faultFeatures: Features = {
       await tx.call('tx.write', { tuple: large });
       tx.return();
       await pause(9_000);
-      await f.space.cancel(filler);
+      await f.space.delete(filler);
       await step.value();
       await f.space.take(large);
       await f.finishOnlyRun(worker, run);

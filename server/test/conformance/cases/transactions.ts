@@ -340,7 +340,7 @@ export const transactionFeatures: Features = {
       const { worker, run } = await f.startJob({ onDead: true });
       const [, tx] = await begin(run, 'claim.transact', { name: 'hold' });
       await tx.call('tx.write', { tuple: seat });
-      await f.space.jobs.stop(job, 'refund');
+      await f.space.cancel(job, { reason: 'refund' });
       tx.return();
       (await worker.run('dead')).return([done]);
       await f.expect([done]);

@@ -64,7 +64,7 @@ export const workerFeatures: Features = {
 
     async 'a handler that ignores its interruption is reported, and loses its slot'(t, f) {
       const { worker, run } = await f.startJob();
-      await f.space.cancel(job);
+      await f.space.delete(job);
       await f.space.write(['job', 2]);
       await worker.next('failure');
       const next = await worker.run();

@@ -145,7 +145,7 @@ export const workflowFeatures: Features = {
     async 'after a stop, a running step stores its result, and only `onDead` begins steps'(t, f) {
       const { worker, run } = await f.startJob({ onDead: true });
       const running = await run.send('claim.step', charge).run('step');
-      await f.space.jobs.stop(job, 'refund');
+      await f.space.cancel(job, { reason: 'refund' });
       await allowMistake();
       running.return('paid');
       const next = run.send('claim.step', { name: 'ship' });
@@ -160,7 +160,10 @@ export const workflowFeatures: Features = {
     async 'a stop lets a step that waits finish, and also interrupts its handler'(t, f) {
       const { worker, run } = await f.startJob({ onDead: true });
       const running = await run.send('claim.step', charge).run('step');
-      await Promise.all([running.call('pause', { ms: 2_000 }), f.space.jobs.stop(job, 'refund')]);
+      await Promise.all([
+        running.call('pause', { ms: 2_000 }),
+        f.space.cancel(job, { reason: 'refund' }),
+      ]);
       running.return('paid');
       await run.next('interrupted');
       run.return();
@@ -171,7 +174,7 @@ export const workflowFeatures: Features = {
 
     async 'without `onDead`, a stopped job is dead'(t, f) {
       const { worker, run } = await f.startJob();
-      await f.space.jobs.stop(job, 'refund');
+      await f.space.cancel(job, { reason: 'refund' });
       await run.next('interrupted');
       run.throw('interrupted');
       await f.expect([job], 'dead');

@@ -231,7 +231,7 @@ test.serial(
     const jobs = node.admin.space(space);
     for (const _ of streams) {
       await jobs.write(['job', new Uint8Array(900_000)]);
-      await jobs.cancel(['job', field.rest]);
+      await jobs.delete(['job', field.rest]);
     }
     t.true(Number(counted.get('deaf')) < 32 * mebibyte, `${counted.get('deaf')} bytes`);
   },
