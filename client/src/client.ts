@@ -27,7 +27,7 @@ import type { CallEvents } from './grpc/call.ts';
 import { nodeClock, random, unrefClock } from './grpc/clock.ts';
 import type { Connection, WorkChannel } from './grpc/connection.ts';
 import { pause } from './grpc/pause.ts';
-import { ProcessRef } from './grpc/process-ref.ts';
+import { ProcessRef, type Work } from './grpc/process-ref.ts';
 import { warnOfRetries } from './grpc/retry-warning.ts';
 import {
   type Security,
@@ -36,6 +36,7 @@ import {
   securityOf,
 } from './grpc/security.ts';
 import { HeartbeatThread } from './heartbeat/heartbeat.ts';
+import { type OwedReceipts, sendReceiptsAtExit } from './heartbeat/last-receipts.ts';
 import { Space } from './space.ts';
 import type { StreamWorker, WorkerHost } from './workers/worker.ts';
 import type { Worker } from './workers/worker-options.ts';
@@ -86,7 +87,7 @@ export interface ConnectOptions extends SecurityOptions {
    * well. This happens if the process is suspended or cut off for a whole session lease just after
    * a take: the session then expires before a server has confirmed the receipt. The call comes when
    * the client reaches a server again or is closed, so another client may have the tuples by then.
-   * Must not throw.
+   * It also comes as the program exits, if no server confirms a receipt in time. Must not throw.
    */
   readonly onUnconfirmed?: (tupleIds: readonly number[]) => void;
   /**
@@ -186,6 +187,8 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
   readonly #engine: Engine;
   readonly #engines = new Map<Engine, Connection>();
   readonly #spaces = new Map<string, SpaceAddress>();
+  readonly #security: Security;
+  readonly #unlistenExit = sendReceiptsAtExit(this);
   #lastState: ClientStatus['state'];
   #closing: Promise<void> | undefined;
 
@@ -198,9 +201,10 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
   ) {
     const { exactValues = false, sessionLeaseMs = limits.sessionLeaseMsDefault } = options;
     this.#options = options;
+    this.#security = security;
     this.#lastState = lastState;
     this.#clock = options.allowExitOnIdle ? unrefClock(nodeClock()) : nodeClock();
-    this.#processRef = options.allowExitOnIdle ? new ProcessRef(() => this.#isBusy()) : undefined;
+    this.#processRef = options.allowExitOnIdle ? new ProcessRef(() => this.#work()) : undefined;
     this.onUnconfirmed = options.onUnconfirmed;
     this.onWorker = options.onWorker;
     this.exactValues = exactValues;
@@ -269,11 +273,19 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
     queueMicrotask(() => this.#options.onStatus?.(status));
   }
 
-  #isBusy(): boolean {
+  #work(): Work {
     const engines = [...this.#engines.keys()];
-    if (this.workers.size > 0 || engines.some(({ underWay }) => underWay > 0)) return true;
+    if (this.workers.size > 0 || engines.some(({ isAwaited }) => isAwaited)) return 'calls';
     const leases = engines.flatMap((engine) => engine.leases());
-    return this.#connection.hasCalls || leases.some(({ oldestClaim }) => oldestClaim !== undefined);
+    if (this.#connection.hasCalls || leases.some(({ oldestClaim }) => oldestClaim !== undefined))
+      return 'calls';
+    return engines.some(({ underWay }) => underWay > 0) ? 'receipts' : 'none';
+  }
+
+  owedReceipts(): OwedReceipts {
+    const { address, addresses } = this.#connection;
+    const requests = [...this.#engines.keys()].flatMap((engine) => engine.owedReceipts());
+    return { security: this.#security, addresses: [...new Set([address, ...addresses])], requests };
   }
 
   #awaited<Result>(work: Promise<Result>): Promise<Result> {
@@ -339,6 +351,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
       ...[...this.workers].map((worker) => worker.disconnect()),
       ...[...this.#engines.keys()].map((engine) => new Promise<void>((done) => engine.close(done))),
     ]);
+    this.#unlistenExit();
     for (const connection of this.#engines.values()) connection.close();
     await heartbeat;
   }

@@ -19,6 +19,8 @@ export type ReadResponse<Name extends CallName, Result> = (
 /** Receives the ids of tuples that the program has taken but that other clients may get as well. */
 export type UnconfirmedListener = (tupleIds: readonly number[]) => void;
 
+const resolved = Promise.resolve();
+
 export class Call<Result, Name extends CallName = CallName> extends Operation<Name> {
   onUnconfirmed: UnconfirmedListener | undefined;
   readonly #read: (response: never, operation: Operation) => Result;
@@ -48,7 +50,13 @@ export class Call<Result, Name extends CallName = CallName> extends Operation<Na
 
   override succeed(): void {
     this.#unlisten?.();
+    // Two steps, as through `SpaceCalls.run`, so the program continues right after the second one.
+    if (this.stage === 'unconfirmed') void resolved.then().then(() => this.#delivered());
     this.#resolve?.(this.#result as Result);
+  }
+
+  #delivered(): void {
+    this.isDelivered = true;
   }
 
   override fail(error: TupletError): void {

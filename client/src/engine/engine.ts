@@ -1,5 +1,6 @@
 /** Accepts the operations of a client, sends what is due in one flush for each turn, and closes. */
 import { limits } from '@tuplet/proto';
+import type { AcknowledgeRequest } from '@tuplet/proto/contract';
 import { errorFor, type TupletError } from '../error.ts';
 import type { Cancel, EngineClock, EngineEnvironment } from './environment.ts';
 import { type LaneHost, OperationLane, openPerLaneMax } from './lane.ts';
@@ -121,6 +122,19 @@ export class Engine {
   get underWay(): number {
     const [, ...lanes] = this.#lanes;
     return lanes.reduce((sum, { operations }) => sum + operations.size, 0);
+  }
+
+  /** Whether the program still waits for one of these operations. */
+  get isAwaited(): boolean {
+    const [, ...lanes] = this.#lanes;
+    return lanes.some(({ operations }) =>
+      operations.values().some(({ stage }) => stage !== 'unconfirmed'),
+    );
+  }
+
+  /** See `Session.owedReceipts`. */
+  owedReceipts(): AcknowledgeRequest[] {
+    return [...this.#sessions].flatMap((session) => session.owedReceipts());
   }
 
   /** The leases of all open sessions. */

@@ -164,6 +164,9 @@ export abstract class Operation<Name extends CallName = CallName> {
   /** Tuples that the program has received, but whose receipts are not confirmed. */
   unreceived: readonly number[] = [];
 
+  /** Whether the program has continued with these tuples. After `succeed`, it can still exit before that. */
+  isDelivered = false;
+
   /** Throws EncodeError if the request is invalid. */
   constructor({ name, request, space, waitMs = 0, timeoutMs }: OperationInput<Name>) {
     this.space = space;

@@ -1,6 +1,6 @@
 /** A session of this client: its lease, its sequence numbers, and the receipts that it owes. */
 import { manyMax, NumberMap, partitionOfId } from '@tuplet/proto';
-import type { Receipt, ReturnedTake } from '@tuplet/proto/contract';
+import type { AcknowledgeRequest, Receipt, ReturnedTake } from '@tuplet/proto/contract';
 import { TupletError } from '../error.ts';
 import type { EngineEnvironment } from './environment.ts';
 import { type CallName, Operation, type OperationInput, type Responses } from './operation.ts';
@@ -234,6 +234,19 @@ export class Session {
     if (take?.stage !== 'unconfirmed') return;
     take.unreceived = take.unreceived.filter((id) => id !== tupleId);
     if (take.unreceived.length === 0) this.#host.received(take);
+  }
+
+  /** Requests with the unconfirmed receipts of all tuples that the program has taken and got. */
+  owedReceipts(): AcknowledgeRequest[] {
+    const { id: sessionId, lowWatermark } = this;
+    const owed = this.#operations
+      .values()
+      .filter(({ isDelivered, claims }) => isDelivered && !claims)
+      .flatMap(({ sequence, unreceived }) => unreceived.map((tupleId) => ({ sequence, tupleId })));
+    return Array.from(
+      batches(owed, () => 0),
+      (receipts) => ({ sessionId, lowWatermark, receipts, returned: [], canWait: false }),
+    );
   }
 
   #sendAcknowledgements(): void {

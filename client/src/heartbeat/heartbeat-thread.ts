@@ -10,10 +10,11 @@ import { sharedMs } from '../grpc/clock.ts';
 import type { DialedClient } from '../grpc/dialed-client.ts';
 import { Dialer } from '../grpc/dialer.ts';
 import type { Beat, HeartbeatInput, KeptSession, Renewal } from './heartbeat.ts';
+import { sendReceipts } from './send-receipts.ts';
 
 const { path, request, response } = SessionService.methods.keepSession;
 const { security, tickMs, renewals } = workerData as HeartbeatInput;
-const dialer = new Dialer(security);
+let dialer: Dialer | undefined;
 /** The connections, by address. */
 const clients = new Map<string, DialedClient>();
 /** Sessions whose renewal has no answer yet. */
@@ -49,6 +50,7 @@ async function renew({ session, leaseMs }: KeptSession, nowMs: number): Promise<
   asked.set(session, asking);
   const server = (best + last.requests) % beat.addresses.length;
   const address = beat.addresses[server] ?? '';
+  dialer ??= new Dialer(security);
   const client = clients.get(address) ?? dialer.dial(address);
   clients.set(address, client);
   const wallMs = Date.now();
@@ -73,9 +75,13 @@ function renewed(renewal: Renewal): void {
   renewals.postMessage(renewal);
 }
 
-parentPort?.on('message', (next: Beat | 'close') => {
-  // This ends only the thread.
-  if (next === 'close') process.exit();
-  beat = next;
-});
-setInterval(poll, tickMs);
+// The thread of `last-receipts.ts` also starts here, so that a bundle needs only one more file.
+if ('started' in workerData) sendReceipts(workerData);
+else {
+  parentPort?.on('message', (next: Beat | 'close') => {
+    // This ends only the thread.
+    if (next === 'close') process.exit();
+    beat = next;
+  });
+  setInterval(poll, tickMs);
+}

@@ -1,5 +1,6 @@
 /** The main thread's side of the heartbeat thread, and the messages between the two. */
 import { clearTimeout, setTimeout } from 'node:timers';
+import type { WorkerOptions } from 'node:worker_threads';
 // biome-ignore lint/style/useNodejsImportProtocol: webpack only finds the thread's file with this name
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from 'worker_threads';
 import type { Lease } from '../engine/engine.ts';
@@ -44,6 +45,14 @@ export interface Renewal {
   readonly endsAtMs: number;
   /** The shared clock stops while the machine sleeps, but the lease does not. */
   readonly endsAtWallMs: number;
+}
+
+/** Runs `heartbeat-thread.ts`. */
+export function startThread(options: WorkerOptions): Worker {
+  // Bundlers recognize this expression. A CommonJS bundle has no import.meta.url.
+  return import.meta.url === undefined
+    ? new Worker(`${__dirname}/heartbeat-thread.js`, options)
+    : new Worker(new URL('./heartbeat-thread.js', import.meta.url), options);
 }
 
 /** Functions of the client that the heartbeat thread uses. */
@@ -100,11 +109,7 @@ export class HeartbeatThread {
       execArgv: [],
     };
     try {
-      // Bundlers recognize this expression. A CommonJS bundle has no import.meta.url.
-      this.#thread =
-        import.meta.url === undefined
-          ? new Worker(`${__dirname}/heartbeat-thread.js`, options)
-          : new Worker(new URL('./heartbeat-thread.js', import.meta.url), options);
+      this.#thread = startThread(options);
       this.#thread.on('error', (error) => this.#failed(error));
       this.#exit = new Promise((resolve) => this.#thread?.once('exit', resolve));
       this.#thread.unref();

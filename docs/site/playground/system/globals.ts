@@ -77,6 +77,9 @@ Object.assign(globalThis, timers, {
     env: {},
     versions: { node: '24' },
     constrainedMemory: () => 0,
+    // A program has no event `exit` here.
+    prependListener: () => undefined,
+    off: () => undefined,
     hrtime: () => [0, performance.now() * 1_000_000],
     nextTick: (run: Callback, ...values: unknown[]) => queueMicrotask(() => run(...values)),
     // The rest of the detail is a stack trace.
