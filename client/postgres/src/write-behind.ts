@@ -66,6 +66,7 @@ const restarted: Event = {
   tuple: undefined,
   old: undefined,
   place: undefined,
+  isLast: true,
   at: undefined,
   reason: undefined,
 };
@@ -336,6 +337,9 @@ class Writer {
     }) as Subscription<unknown[], EventKind | SyncKind>;
     const end = (): unknown => events.return();
     signal.addEventListener('abort', end);
+    // Without a position, the next run knows that it begins a new copy.
+    const reached = (): string | undefined =>
+      events.position === 'all' ? undefined : events.position;
     let position = from;
     let waiting: Event[] = from === undefined ? [restarted] : [];
     const step: Event[] = [];
@@ -357,7 +361,7 @@ class Writer {
     const timer = setInterval(() => {
       const isIdle = performance.now() - storedMs >= idleMs - retryMs;
       if (storing !== undefined || !(isIdle || isRetryDue())) return;
-      position = events.position;
+      position = reached();
       storing = store();
     }, retryMs);
     let isFlushed = false;
@@ -366,9 +370,8 @@ class Writer {
         // All tuples follow, so the earlier events do not matter.
         if (event.kind === 'restarted') waiting = [];
         step.push(event);
-        // The position changes with the last event of an atomic step.
-        if (events.position === position && event.kind !== 'synced') continue;
-        position = events.position;
+        if (!event.isLast) continue;
+        position = reached();
         waiting.push(...step.splice(0));
         storing ??= store();
         isFlushed = isFlush && event.kind === 'synced';

@@ -38,6 +38,8 @@ export interface EventPlace extends Omit<contract.EventPlace, 'listed'> {}
 interface Happened<Kind extends EventKind | SyncKind> {
   readonly kind: Kind;
   readonly place: EventPlace;
+  /** False if more events of the same commit follow from this partition. */
+  readonly isLast: boolean;
   /** When it happened, by the partition's clock. */
   readonly at: Timestamp | undefined;
   /** Why a claim has failed. Set for `failed` and `dead`. */
@@ -67,6 +69,7 @@ interface ReplacedEvent<Tuple> extends Happened<'replaced'> {
 export interface SyncEvent<Kind extends SyncKind> {
   readonly kind: Kind;
   readonly place: undefined;
+  readonly isLast: true;
   readonly at: undefined;
   readonly reason: undefined;
   readonly tuple: undefined;
@@ -110,6 +113,7 @@ export class EventDecoder {
     return {
       kind,
       place: { partition, revision, position },
+      isLast: message.last,
       tuple: tupleOf(stored, this.#types(matches)),
       old: old === null ? undefined : valuesOf(old, this.#types(this.#matches(old))),
       at: timestampOf(at),
@@ -127,5 +131,5 @@ export class EventDecoder {
 
 export function syncEvent(kind: 'synced' | 'restarted'): SyncEvent<SyncKind> {
   const none = undefined;
-  return { kind, place: none, at: none, reason: none, tuple: none, old: none };
+  return { kind, place: none, isLast: true, at: none, reason: none, tuple: none, old: none };
 }

@@ -123,7 +123,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
   #first: Promise<IteratorResult<TupleEvent<Tuple, Kind>>> | undefined;
   /** Where the next stream begins. A cursor, as soon as a server has sent one. */
   #from: contract.NotifyRequestFromInit;
-  /** For each partition, the last complete revision since the cursor. */
+  /** For each partition, the last event since the cursor. */
   readonly #seen = new Map<number, contract.EventPlace>();
   /** The position before the first event. Used until the loop asks for that event. */
   #beforeFirst: string | undefined;
@@ -179,12 +179,13 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
   }
 
   /**
-   * Pass this text as `from` to continue in another notification, also in another process. Undefined
+   * Pass this text as `from` to continue with the next event, also in another process. Can be undefined
    * until the notification has started. The position also changes while no event matches. If you save
    * it, save it every few minutes, and not only after an event.
    */
   get position(): string | undefined {
     if (this.#first !== undefined && this.#beforeFirst !== undefined) return this.#beforeFirst;
+    if (this.#from.kind === 'all') return 'all';
     if (this.#from.kind !== 'cursor') return undefined;
     // A position is the request that continues there, without the space and template.
     const kinds = this.#isWhole ? onlyPresent : [];
@@ -242,6 +243,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
           failure = TupletError.from(error);
           if (stop.aborted || (failure.reason === 'CLIENT_CLOSED' && wasOpen)) break;
           if (failure.reason === 'CURSOR_COMPACTED' && this.#canRestart) {
+            this.#beforeFirst ??= this.position;
             this.#from = { kind: 'all', value: {} };
             this.#seen.clear();
             // The program may await `ready` before it reads this event.
@@ -280,7 +282,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
       for (const message of wholeRevisions(events, begun)) {
         const event = this.#decoder.eventOf(message);
         this.#beforeFirst ??= this.position;
-        if (message.last && message.place) this.#seen.set(message.place.partition, message.place);
+        if (message.place) this.#seen.set(message.place.partition, message.place);
         yield event;
       }
       if (cursor.length === 0) continue;
@@ -296,8 +298,8 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
 }
 
 /**
- * Yields the events of a revision when its last one has arrived, because a stream cannot continue in the
- * middle of a revision (semantics 8.5). Until then they wait in `begun`, by partition.
+ * Yields the events of a revision when its last one has arrived, so that a lost connection does not leave a
+ * view with half of a commit (semantics 8.5). Until then they wait in `begun`, by partition.
  */
 function* wholeRevisions(events: readonly contract.Event[], begun: Map<number, contract.Event[]>) {
   for (const event of events) {

@@ -107,6 +107,26 @@ test('a stream gets each event of a key in order through splits and merges, from
   }
 });
 
+test('a position continues with the next event, also inside a commit, through splits and merges [8.7]', async (t) => {
+  const { space, split, mergeAll } = await start(t);
+  const write = (turn: number) => space.writeMany(numbers(8).map((id) => ['user', 8 * turn + id]));
+  await write(0);
+  let from = 'all';
+  const got: unknown[] = [];
+  const changes = [() => split('user'), mergeAll];
+  // Each event comes from a new stream. The first changes happen while it lists tuples.
+  for (let count = 0, turn = 1; got.length < 40; count += 1) {
+    await using events = space.notify(users, { from });
+    const { kind, tuple } = (await events.next()).value ?? t.fail();
+    from = events.position ?? t.fail();
+    if (kind !== 'synced') got.push(tuple?.[1]);
+    if (count % 7 !== 3 || turn === 5) continue;
+    await write(turn);
+    await changes[(turn++ - 1) % 2]?.();
+  }
+  t.deepEqual(sorted(got), numbers(40));
+});
+
 test('the history has each job once, whether it has ended before or after a merge [6.6]', async (t) => {
   const { client, space, node, split, mergeAll } = await start(t);
   await client.admin.setSpaceQuotas('jobs', { keepDone: '30d' });

@@ -324,6 +324,18 @@ test('the position does not include an event that the application has not reques
   await subscription.return();
 });
 
+test('the position comes before `restarted`, and after it begins with all tuples [8.14]', async (t) => {
+  const { client, fake } = await start(t);
+  fake.onNotify = [(call) => failWith(call, 'CURSOR_COMPACTED', codes.OUT_OF_RANGE)];
+  const old = NotifyRequest.encode({ from: { kind: 'cursor', value: cursor(1) }, kinds: [12] });
+  const from = Buffer.from(old).toString('base64url');
+  await using subscription = client.space('jobs').notify(undefined, { from });
+  await subscription.ready;
+  t.is(subscription.position, from);
+  t.like((await subscription.next()).value, { kind: 'restarted' });
+  t.is(subscription.position, 'all');
+});
+
 test('an unknown kind of event is rejected', async (t) => {
   const { client } = await start(t);
   const kinds = ['writen'] as unknown as ['written'];
