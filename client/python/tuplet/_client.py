@@ -6,6 +6,7 @@ import asyncio
 import functools
 import itertools
 import math
+import multiprocessing.util
 import os
 import random
 import re
@@ -15,6 +16,7 @@ import time
 import weakref
 from collections.abc import Coroutine, Generator
 from concurrent.futures import Future
+from concurrent.futures import wait as wait_for_futures
 from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
@@ -38,6 +40,8 @@ _CONNECT_SECONDS = 10
 _QUIET_SECONDS = 1
 # Time for the results of workers, and for receipts of taken tuples.
 _CLOSE_SECONDS = 5
+# A program that exits without `close` waits this long for the receipts.
+_EXIT_SECONDS = 1.5
 # The servers remember a request id for 5 minutes. A later retry could repeat a change.
 _TIMEOUT_MAX = 240
 # A server ends a call at once if its deadline is more than 24 days away.
@@ -141,6 +145,18 @@ def _watch_forks() -> None:
     )
 
 
+@functools.cache
+def _watch_exit(_pid: int) -> None:
+    """Lets a process wait for its receipts as it exits, because a daemon thread sends them."""
+
+    def wait() -> None:
+        clients = [client for client in _clients if not client._closed]
+        wait_for_futures([each for one in clients for each in one._settling.copy()], _EXIT_SECONDS)
+
+    # Unlike `atexit`, this also runs in a child of `multiprocessing`.
+    multiprocessing.util.Finalize(None, wait, exitpriority=0)
+
+
 class Client:
     """Connects to a cluster. `tuplet.connect` is an alias for this class.
 
@@ -220,12 +236,14 @@ class Client:
         self._loop = asyncio.new_event_loop()
         # Why the client cannot be used.
         self._closed = ""
+        self._has_threads = True
         self._end = self._loop.create_future()
         threading.Thread(target=self._serve, daemon=True).start()
         self._forked = threading.Event()
         self._forked.set()
         _clients.add(self)
         _watch_forks()
+        _watch_exit(os.getpid())
 
     def _pause(self) -> None:
         """Stops the client's thread until the process has forked."""
@@ -295,7 +313,7 @@ class Client:
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 
     def _finish(self, work: Coroutine[Any, Any, None]) -> Future[None]:
-        """Like `_run`, for work that `close` waits for."""
+        """Like `_run`, for work that `close` and the exit of the program wait for."""
         running = self._run(work)
         self._settling.add(running)
         running.add_done_callback(self._settling.discard)
@@ -344,7 +362,7 @@ class Client:
             )
             # gRPC sends the request now, also if the program then blocks its event loop.
             limit = left if left < _DEADLINE_MAX else None
-            call = method.future(request, limit, metadata=self._metadata())
+            call = self._start(method, request, limit, can_block=wait == 0)
             ended: Future[None] = Future()
             ended.set_running_or_notify_cancel()
             call.add_done_callback(lambda _, ended=ended: ended.set_result(None))
@@ -372,6 +390,20 @@ class Client:
             if time.monotonic() + pause >= end:
                 raise TupletError("DEADLINE", f"gave up: {error.message}", error.fix, definite)
             await asyncio.sleep(pause)
+
+    def _start(self, method: Any, request: Any, limit: float | None, can_block: bool) -> Any:
+        """Returns the future of a call. That needs a thread, which Python 3.12 refuses as it exits."""
+        if self._has_threads or not can_block:
+            try:
+                return method.future(request, limit, metadata=self._metadata())
+            except RuntimeError:
+                if not can_block:
+                    raise
+                self._has_threads = False
+        try:
+            return method.with_call(request, limit, metadata=self._metadata())[1]
+        except grpc.RpcError as failed:
+            return failed
 
     def _serve(self) -> None:
         """Runs the client's thread until it is closed."""

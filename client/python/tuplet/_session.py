@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from ._contract import TupletError, log, pause_after
-from ._threads import wait_all
+from ._threads import delivery, wait_all
 from ._values import Seconds, duration_of, seconds_of
 
 if TYPE_CHECKING:
@@ -77,6 +77,8 @@ class Session:
 
     async def acknowledge(self, sequence: int, found: list[Any] | None) -> None:
         """Confirms that the tuples of a take have arrived. With None, returns the take."""
+        if found and (delivered := delivery.get()) and not await asyncio.wrap_future(delivered):
+            found = None
         ids = [0] if found is None else [each.tuple_id for each in found]
         own = {(sequence, each) for each in ids}
         self._receipts |= own

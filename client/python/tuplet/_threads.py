@@ -16,6 +16,11 @@ from ._failure import Discarded
 P = ParamSpec("P")
 T = TypeVar("T")
 
+# In a blocking take: whether the calling thread has got its result.
+delivery: contextvars.ContextVar[Future[bool] | None] = contextvars.ContextVar(
+    "delivery", default=None
+)
+
 
 async def wait_all(futures: Iterable[Future[Any]], seconds: float | None = None) -> None:
     """Waits for futures of another thread. Neither raises their errors nor cancels them."""
@@ -48,6 +53,26 @@ def blocking(
         return result
 
     functools.update_wrapper(call, method)
+    return call
+
+
+def delivering(take: Callable[P, T]) -> Callable[P, T]:
+    """Holds the receipt of a blocking take back until it returns. Ctrl+C can come before that."""
+
+    @functools.wraps(take)
+    def call(*args: P.args, **options: P.kwargs) -> T:
+        delivered: Future[bool] = Future()
+        delivered.set_running_or_notify_cancel()
+        context = contextvars.copy_context()
+        context.run(delivery.set, delivered)
+        try:
+            result = context.run(take, *args, **options)
+        except BaseException:
+            delivered.set_result(False)
+            raise
+        delivered.set_result(True)
+        return result
+
     return call
 
 

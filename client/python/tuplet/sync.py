@@ -14,7 +14,7 @@ import tuplet
 from tuplet import _admin, _jobs, _notify
 from tuplet._claim import SyncBatch as Batch
 from tuplet._claim import SyncClaim as Claim
-from tuplet._threads import block, blocking, resolved
+from tuplet._threads import block, blocking, delivering, resolved
 from tuplet._transaction import SyncTransaction as Transaction
 from tuplet._transaction import with_sync
 from tuplet._values import Seconds
@@ -75,8 +75,8 @@ class Space(_Blocking):
     read = blocking(tuplet.Space.read)
     read_if_exists = blocking(tuplet.Space.read_if_exists)
     read_many = blocking(tuplet.Space.read_many)
-    take = blocking(tuplet.Space.take)
-    take_if_exists = blocking(tuplet.Space.take_if_exists)
+    take = delivering(blocking(tuplet.Space.take))
+    take_if_exists = delivering(blocking(tuplet.Space.take_if_exists))
     count = blocking(tuplet.Space.count)
     cancel = blocking(tuplet.Space.cancel)
     define = blocking(tuplet.Space.define)
