@@ -21,10 +21,12 @@ class ExitTest extends ServerTestBase {
 
   @Test
   void aTupleStaysTakenIfItsProgramExitsAtOnce() throws Exception {
-    space.write(Tuple.of("last"));
-    assertEquals(0, exitCodeOf("take"));
-    until(() -> space.count(Template.of("last"), State.HANDED) == 0);
-    assertEquals(0, space.count(Template.of("last")));
+    for (var how : List.of("take and exit", "take and return")) {
+      space.write(Tuple.of("last"));
+      assertEquals(0, exitCodeOf(how));
+      until(() -> space.count(Template.of("last"), State.HANDED) == 0);
+      assertEquals(0, space.count(Template.of("last")));
+    }
   }
 
   private static int exitCodeOf(String how) throws Exception {
@@ -52,7 +54,7 @@ class ExitTest extends ServerTestBase {
               .timeout(Duration.ofMinutes(2))
               .connect()
               .space("default");
-      if (how.equals("take")) {
+      if (how.startsWith("take")) {
         // Delays the receipt, which this thread sends.
         var slow =
             Template.of("last")
@@ -62,7 +64,8 @@ class ExitTest extends ServerTestBase {
                       return Tuple.of("last");
                     });
         space.take(slow);
-        System.exit(0);
+        if (how.endsWith("exit")) System.exit(0);
+        return;
       }
       var worker =
           space.worker(
