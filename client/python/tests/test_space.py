@@ -55,6 +55,30 @@ async def test_a_notification_begins_again_with_all_tuples_if_it_missed_events(s
     assert requests == ["all", "all"]
 
 
+async def test_a_position_continues_with_the_next_event_of_a_commit(space):
+    position = (await space.notify(("paid", int))).position
+    await space.write_many([("paid", n) for n in range(3)])
+    for n in range(3):
+        events = await space.notify(("paid", int), start=position)
+        assert (await anext(events)).tuple == ("paid", n)
+        position = events.position
+    with pytest.raises(ValueError, match="or a position"):
+        await space.notify(start="newest")
+
+
+async def test_a_position_that_began_with_all_tuples_restarts_if_it_is_too_old(space, monkeypatch):
+    def compacted(*_):
+        monkeypatch.undo()
+        raise tuplet.TupletError("CURSOR_COMPACTED", "the next events are gone")
+
+    position = (await space.notify(start="all")).position
+    monkeypatch.setattr(_notify, "_answers", compacted)
+    events = await space.notify(start=position)
+    assert events.position == position
+    assert ((await anext(events)).kind, events.position) == ("restarted", "all")
+    assert (await anext(events)).kind == "synced"
+
+
 async def test_finished_jobs_are_in_the_history(client, create_space):
     shop = client.space(create_space(keep_done=86_400))
     for number in range(3):

@@ -28,6 +28,15 @@ def test_each_call_of_a_space_exists_without_asyncio():
     assert public - set(dir(tuplet.sync.Space)) == set()
 
 
+def test_a_position_continues_with_the_next_event_without_asyncio(server, create_space):
+    with tuplet.sync.connect(server) as client:
+        space = client.space(create_space())
+        events = space.notify()
+        space.write_many([("paid", 1), ("paid", 2)])
+        next(events)
+        assert next(space.notify(start=events.position)).tuple == ("paid", 2)
+
+
 def test_a_fork_loses_no_calls(server, create_space):
     name = create_space()
 

@@ -18,7 +18,7 @@ from ._failure import Failure
 from ._grid import Page
 from ._jobs import Attempt, FinishedJob, Schedule
 from ._named import where
-from ._notify import Event, Reader
+from ._notify import Event, Reader, Subscription
 from ._space import Space
 from ._transaction import Transaction
 from ._values import Matcher, Timestamp, at_least, at_most
@@ -42,6 +42,7 @@ __all__ = [
     "Reader",
     "Schedule",
     "Space",
+    "Subscription",
     "Timestamp",
     "Transaction",
     "TupletError",

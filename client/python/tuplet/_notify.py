@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing
+from contextlib import aclosing, suppress
+from copy import copy
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any
 
 import grpc
+from google.protobuf.message import DecodeError
 
 from ._awaiting import must_await
 from ._contract import TupletError, message, names, number, pause_after
@@ -80,43 +83,92 @@ class Readers:
         return bool((await self._space._call("RemoveReader", name=name)).deleted)
 
 
-async def events_of(client: Client, request: Any, template: object) -> AsyncGenerator[Any, None]:
-    """Yields None when the stream has begun, and then its events."""
-    failures, has_begun, has_all = 0, False, request.HasField("all")
+class Subscription(AsyncIterator[Event]):
+    """The events of `Space.notify`, for an `async for` loop."""
+
+    def __init__(self, client: Client, request: Any, template: object, start: str) -> None:
+        # The request that continues after the last event, without its space and template.
+        self._start = _start_of(start)
+        self._events = _events_of(client, request, self._start, template)
+
+    @property
+    def position(self) -> str:
+        """Pass this as `start` to continue with the next event, also in another process.
+
+        It also changes while no event matches, as long as the loop waits for one.
+        """
+        if self._start.HasField("all"):
+            return "all"
+        return base64.urlsafe_b64encode(self._start.SerializeToString()).decode().rstrip("=")
+
+    async def __anext__(self) -> Event:
+        event: Event = await anext(self._events)
+        return event
+
+    async def aclose(self) -> None:
+        """Ends the subscription."""
+        await self._events.aclose()
+
+
+def _start_of(text: str) -> Any:
+    """Decodes a position. It has the kind `present` if its first stream began with all tuples."""
+    request = message("tuplet.v1.NotifyRequest")
+    if text in ("now", "all", "oldest"):
+        return request(kinds=[number("EventKind", "present")] * (text == "all"), **{text: {}})
+    with suppress(ValueError, TypeError, DecodeError):
+        if (start := request.FromString(base64.urlsafe_b64decode(text + "=="))).cursor:
+            return start
+    raise ValueError(f"start must be 'now', 'all', 'oldest' or a position, got {text!r}")
+
+
+async def _events_of(
+    client: Client, wanted: Any, start: Any, template: object
+) -> AsyncGenerator[Any, None]:
+    """Yields None when the stream has begun, and then its events. Moves `start` past each one."""
+    failures, has_begun = 0, False
     while True:
-        # A stream cannot continue in the middle of a revision, so wait for its last event.
+        request = copy(start)
+        del request.kinds[:]
+        request.MergeFrom(wanted)
+        # Events wait for the last one of their commit, so that a lost connection divides none.
         revisions: dict[int, list[Any]] = defaultdict(list)
-        seen = {place.partition: place for place in request.seen}
         try:
             async with aclosing(_answers(client, request)) as answers:
                 async for answer in answers:
                     failures = 0
                     for event in answer.events:
                         revisions[event.place.partition].append(event)
-                        if event.last:
-                            for whole in _whole(revisions.pop(event.place.partition), template):
-                                yield whole
-                            seen[event.place.partition] = event.place
+                        if not event.last:
+                            continue
+                        for place, whole in _whole(revisions.pop(event.place.partition), template):
+                            _move(start, place)
+                            yield whole
                     if answer.cursor:
-                        request.cursor = answer.cursor
-                        seen.clear()
+                        start.cursor = answer.cursor
+                        del start.seen[:]
                         if not has_begun:
                             yield None
                         has_begun = True
                     if answer.synced:
                         yield _notice("synced")
         except TupletError as error:
-            if has_all and error.reason == "CURSOR_COMPACTED":
-                request.all.SetInParent()  # This replaces the cursor.
-                del request.seen[:]
+            if start.kinds and error.reason == "CURSOR_COMPACTED":
+                if not has_begun:
+                    yield None
+                has_begun = True
+                start.all.SetInParent()  # This replaces the cursor.
+                del start.seen[:]
                 yield _notice("restarted")
                 continue
             if not error.retryable:
                 raise
             await asyncio.sleep(pause_after(failures, error))
             failures += 1
-        del request.seen[:]
-        request.seen.extend(seen.values())
+
+
+def _move(start: Any, place: Any) -> None:
+    earlier = [each for each in start.seen if each.partition == place.partition]
+    (earlier[0] if earlier else start.seen.add()).CopyFrom(place)
 
 
 async def _answers(client: Client, request: Any) -> AsyncGenerator[Any, None]:
@@ -144,7 +196,7 @@ def _notice(kind: str) -> Event:
     return Event(kind, (), 0, None, "", datetime.now(timezone.utc))
 
 
-def _whole(revision: list[Any], template: object) -> Iterator[Event]:
+def _whole(revision: list[Any], template: object) -> Iterator[tuple[Any, Event]]:
     old = None
     for event in revision:
         if event.HasField("old"):
@@ -153,5 +205,6 @@ def _whole(revision: list[Any], template: object) -> Iterator[Event]:
         if event.HasField("stored"):
             kind, new = names("EventKind")[event.kind], event.stored
             at = event.at.ToDatetime(timezone.utc)
-            yield Event(kind, plain_tuple(new.tuple, template), new.tuple_id, old, event.reason, at)
+            fields = plain_tuple(new.tuple, template)
+            yield event.place, Event(kind, fields, new.tuple_id, old, event.reason, at)
             old = None

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from . import _traces
 from ._awaiting import must_await
@@ -12,7 +12,7 @@ from ._claim import Claim
 from ._contract import TupletError, error_in, message, new_id, number
 from ._grid import Grid
 from ._jobs import Jobs, Schedules
-from ._notify import Event, Readers, events_of
+from ._notify import Readers, Subscription
 from ._transaction import Transaction, check_outside_transaction, transact
 from ._values import (
     Field,
@@ -262,8 +262,8 @@ class Space(Grid):
         template: Sequence[Any] = (...,),
         *,
         kinds: Iterable[str] = (),
-        start: Literal["now", "all", "oldest"] = "now",
-    ) -> AsyncIterator[Event]:
+        start: str = "now",
+    ) -> Subscription:
         """Streams the events of matching tuples.
 
             async for event in await space.notify(("order", ...)):
@@ -277,15 +277,15 @@ class Space(Grid):
             start: `now` sends only new events. `oldest` first replays the retained ones, usually
                 the last 10 minutes. `all` first sends the existing tuples as `present`, then
                 `synced`, and then events. After a long interruption it starts over with
-                `restarted`: tuples that are not resent before `synced` are gone.
+                `restarted`: tuples that are not resent before `synced` are gone. The `position` of
+                an earlier subscription with the same template and kinds continues after it.
         """
         request = message("tuplet.v1.NotifyRequest")(
             space=self.name,
             template=template_of(template),
             kinds=[number("EventKind", kind) for kind in kinds],
-            **{start: {}},
         )
-        events = events_of(self._client, request, template)
+        events = Subscription(self._client, request, template, start)
         await anext(events)  # The stream has begun.
         return events
 

@@ -101,9 +101,8 @@ class Space(_Blocking):
         claim = self._block(self._inner.claim, template, **options)
         return Claim(claim) if claim else None
 
-    def notify(self, template: Sequence[Any] = (...,), **options: Any) -> Iterator[tuplet.Event]:
-        events = self._block(self._inner.notify, template, **options)
-        return iter(lambda: self._block(resolved, anext(events)), None)
+    def notify(self, template: Sequence[Any] = (...,), **options: Any) -> "Subscription":
+        return Subscription(self._client, self._block(self._inner.notify, template, **options))
 
     def worker(
         self, template: Sequence[Any], handler: Callable[..., Any], **options: Any
@@ -114,6 +113,18 @@ class Space(_Blocking):
         if on_failure := options.get("on_failure"):
             options["on_failure"] = partial(asyncio.to_thread, on_failure)
         return Worker(self._client, self._block(start))
+
+
+class Subscription(_Blocking, Iterator[tuplet.Event]):
+    """Events for a `for` loop: see `tuplet.Subscription`."""
+
+    @property
+    def position(self) -> str:
+        return str(self._inner.position)
+
+    def __next__(self) -> tuplet.Event:
+        event: tuplet.Event = self._block(resolved, anext(self._inner))
+        return event
 
 
 class Worker(_Blocking):
@@ -166,4 +177,4 @@ class Readers(_Blocking):
 connect = Client
 Claim.__name__, Claim.__module__ = "Claim", __name__
 
-__all__ = ["Batch", "Claim", "Client", "Space", "Transaction", "Worker", "connect"]
+__all__ = ["Batch", "Claim", "Client", "Space", "Subscription", "Transaction", "Worker", "connect"]
