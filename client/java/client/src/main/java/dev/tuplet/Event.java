@@ -15,9 +15,11 @@ import java.time.Instant;
  * @param id the id of the tuple, which stays the same if it is replaced
  * @param reason for {@code FAILED} and {@code DEAD}, why the job failed
  * @param at when it happened, by the servers' clock
+ * @param position continues with the next event: see {@link Subscription#position()}. Null for the
+ *     events of a named reader
  */
 public record Event<T extends Record>(
-    Kind kind, T tuple, T old, long id, String reason, Instant at) {
+    Kind kind, T tuple, T old, long id, String reason, Instant at, String position) {
   /** The kinds of events. */
   public enum Kind {
     /** The tuple was written. */
@@ -60,7 +62,7 @@ public record Event<T extends Record>(
   }
 
   static <T extends Record> Event<T> of(
-      Template<T> template, Kind kind, dev.tuplet.v1.Event event) {
+      Template<T> template, Kind kind, dev.tuplet.v1.Event event, String position) {
     var tuple = event.getStored().getTuple();
     return new Event<>(
         kind,
@@ -68,6 +70,7 @@ public record Event<T extends Record>(
         event.hasOld() && template.matches(event.getOld()) ? template.decode(event.getOld()) : null,
         event.getStored().getTupleId(),
         event.getReason(),
-        event.hasAt() ? Values.instant(event.getAt()) : Instant.now());
+        event.hasAt() ? Values.instant(event.getAt()) : Instant.now(),
+        position);
   }
 }

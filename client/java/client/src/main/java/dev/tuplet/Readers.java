@@ -55,7 +55,7 @@ public final class Readers {
     var old = decode(template, job.getFields(4));
     var details = Values.convert(Values.decode(job.getFields(5)), Details.class);
     var reason = details.reason == null ? "" : details.reason;
-    return new Event<>(kind, tuple, old, details.id, reason, details.at);
+    return new Event<>(kind, tuple, old, details.id, reason, details.at, null);
   }
 
   private static <T extends Record> T decode(Template<T> template, Value field) {

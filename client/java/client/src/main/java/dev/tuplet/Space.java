@@ -9,6 +9,7 @@ import dev.tuplet.v1.ChangeJobsRequest;
 import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.CommitRequest;
 import dev.tuplet.v1.ListWaitQueuesRequest;
+import dev.tuplet.v1.NotifyRequest;
 import dev.tuplet.v1.OperationId;
 import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.Reply;
@@ -294,8 +295,23 @@ public final class Space extends Grid {
       Subscription.From from,
       Consumer<Event<T>> listener,
       Event.Kind... kinds) {
-    Subscription.Listener raw = (kind, event) -> listener.accept(Event.of(template, kind, event));
-    return new Subscription(this, template, from, raw, kinds).start(false);
+    return subscribe(template, Subscription.startOf(from), listener, kinds);
+  }
+
+  /**
+   * Like {@link #notify(Template, Subscription.From, Consumer, Event.Kind...)}, but continues after
+   * the position of an earlier subscription or event, with the same template and kinds.
+   */
+  public <T extends Record> Subscription notify(
+      Template<T> template, String position, Consumer<Event<T>> listener, Event.Kind... kinds) {
+    return subscribe(template, Subscription.startOf(position), listener, kinds);
+  }
+
+  private <T extends Record> Subscription subscribe(
+      Template<T> template, NotifyRequest start, Consumer<Event<T>> listener, Event.Kind... kinds) {
+    Subscription.Listener raw =
+        (kind, event, position) -> listener.accept(Event.of(template, kind, event, position));
+    return new Subscription(this, template, start, raw, kinds).start(false);
   }
 
   /** Returns a live local copy of the matches: see {@link View}. */

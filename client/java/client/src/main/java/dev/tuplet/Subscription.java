@@ -1,6 +1,7 @@
 package dev.tuplet;
 
 import com.google.protobuf.Empty;
+import com.google.protobuf.InvalidProtocolBufferException;
 import dev.tuplet.v1.EventKind;
 import dev.tuplet.v1.EventPlace;
 import dev.tuplet.v1.NotifyRequest;
@@ -8,13 +9,13 @@ import dev.tuplet.v1.NotifyResponse;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Base64;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
-import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
 /**
@@ -33,7 +34,9 @@ public final class Subscription implements AutoCloseable {
   }
 
   /** Gets events before their tuples are decoded. */
-  interface Listener extends BiConsumer<Event.Kind, dev.tuplet.v1.Event> {}
+  interface Listener {
+    void accept(Event.Kind kind, dev.tuplet.v1.Event event, String position);
+  }
 
   final CompletableFuture<Void> ended = new CompletableFuture<>();
   volatile long heardNanos = System.nanoTime();
@@ -51,27 +54,67 @@ public final class Subscription implements AutoCloseable {
   private final Thread thread = Sender.daemons("tuplet-notify").newThread(this::run);
   private final Runnable onClientClose = this::close;
   private volatile boolean isClosed;
+  private volatile String position;
   private int failures;
 
   Subscription(
-      Space space, Template<?> template, From from, Listener listener, Event.Kind... kinds) {
+      Space space,
+      Template<?> template,
+      NotifyRequest start,
+      Listener listener,
+      Event.Kind... kinds) {
     this.template = template;
     this.listener = listener;
     sender = space.sender;
-    hasAll = from == From.ALL;
-    request = NotifyRequest.newBuilder().setSpace(space.name()).setTemplate(template.encoded);
+    hasAll = start.hasAll() || start.getKindsCount() > 0;
+    request = start.toBuilder().clearKinds().setSpace(space.name()).setTemplate(template.encoded);
     for (var kind : kinds) request.addKinds(Event.encode(kind));
+    for (var place : start.getSeenList()) seen.put(place.getPartition(), place);
+  }
+
+  static NotifyRequest startOf(From from) {
+    var start = NotifyRequest.newBuilder();
     switch (from) {
-      case NOW -> request.setNow(Empty.getDefaultInstance());
-      case ALL -> request.setAll(Empty.getDefaultInstance());
-      case OLDEST -> request.setOldest(Empty.getDefaultInstance());
+      case NOW -> start.setNow(Empty.getDefaultInstance());
+      case ALL -> start.setAll(Empty.getDefaultInstance());
+      case OLDEST -> start.setOldest(Empty.getDefaultInstance());
     }
+    return start.build();
+  }
+
+  static NotifyRequest startOf(String position) {
+    if (position.equals("all")) return startOf(From.ALL);
+    try {
+      var start = NotifyRequest.parseFrom(Base64.getUrlDecoder().decode(position));
+      if (start.hasCursor()) return start;
+    } catch (InvalidProtocolBufferException | IllegalArgumentException invalid) {
+      // The error below says more.
+    }
+    throw new IllegalArgumentException("expected the position of a subscription, got " + position);
+  }
+
+  /**
+   * Returns where {@link Space#notify(Template, String, Consumer, Event.Kind...)} continues after
+   * the last event that the listener was called with, also in another process. It also changes
+   * while no event matches.
+   */
+  public String position() {
+    return position;
+  }
+
+  /** A position is the request that continues there, without the space and the template. */
+  private void updatePosition() {
+    var start = NotifyRequest.newBuilder().setCursor(request.getCursor()).addAllSeen(seen.values());
+    if (hasAll) start.addKinds(EventKind.EVENT_KIND_PRESENT);
+    var text = Base64.getUrlEncoder().withoutPadding().encodeToString(start.build().toByteArray());
+    position = request.hasAll() ? "all" : text;
   }
 
   /** Waits until the subscription has begun, or is synced. */
   Subscription start(boolean beginsWhenSynced) {
     this.beginsWhenSynced = beginsWhenSynced;
     sender.onClose.add(onClientClose);
+    updatePosition();
     thread.start();
     try {
       Sender.await(begun);
@@ -138,7 +181,7 @@ public final class Subscription implements AutoCloseable {
     try {
       call.sendMessage(request.clearSeen().addAllSeen(seen.values()).build());
       call.halfClose();
-      // A stream cannot continue in the middle of a revision, so its events wait for the last one.
+      // Events wait for the last one of their commit, so that a lost connection divides none.
       var revisions = new HashMap<Integer, List<dev.tuplet.v1.Event>>();
       for (boolean isFirst = true; !isClosed; isFirst = false) {
         call.request(1);
@@ -159,13 +202,13 @@ public final class Subscription implements AutoCloseable {
   private void receive(NotifyResponse response, Map<Integer, List<dev.tuplet.v1.Event>> revisions) {
     failures = 0;
     heardNanos = System.nanoTime();
-    if (!beginsWhenSynced && !response.getCursor().isEmpty()) begun.complete(null);
     for (var event : response.getEventsList()) {
       int partition = event.getPlace().getPartition();
       revisions.computeIfAbsent(partition, none -> new ArrayList<>()).add(event);
       if (!event.getLast()) continue;
       dev.tuplet.v1.Tuple old = null;
       for (var each : revisions.remove(partition)) {
+        if (each.hasStored()) seen.put(partition, each.getPlace());
         // If the tuples of a replacement are large, the old one comes first, alone.
         if (each.hasStored() && each.getKind() != EventKind.UNRECOGNIZED)
           deliver(
@@ -173,11 +216,12 @@ public final class Subscription implements AutoCloseable {
               old == null ? each : each.toBuilder().setOld(old).build());
         old = each.hasStored() ? null : each.getOld();
       }
-      seen.put(partition, event.getPlace());
     }
     if (!response.getCursor().isEmpty()) {
       request.setCursor(response.getCursor());
       seen.clear();
+      if (!isClosed) updatePosition();
+      if (!beginsWhenSynced) begun.complete(null);
     }
     if (response.getSynced()) {
       deliver(Event.Kind.SYNCED, dev.tuplet.v1.Event.getDefaultInstance());
@@ -190,7 +234,10 @@ public final class Subscription implements AutoCloseable {
 
   private void deliver(Event.Kind kind, dev.tuplet.v1.Event event) {
     try {
-      if (!isClosed) listener.accept(kind, event);
+      if (!isClosed) {
+        updatePosition();
+        listener.accept(kind, event, position);
+      }
     } catch (Exception | AssertionError error) {
       if (!isClosed)
         Sender.LOG.log(Level.ERROR, "failed to process an event of " + template, error);

@@ -58,7 +58,8 @@ public final class View<K, T extends Record> implements AutoCloseable {
     this.template = template;
     this.keyOf = keyOf;
     this.onChange = onChange;
-    subscription = new Subscription(space, template, Subscription.From.ALL, this::see).start(true);
+    var all = Subscription.startOf(Subscription.From.ALL);
+    subscription = new Subscription(space, template, all, this::see).start(true);
   }
 
   /** Returns the oldest tuple with this key. */
@@ -103,7 +104,7 @@ public final class View<K, T extends Record> implements AutoCloseable {
     if (subscription.ended.isDone()) Sender.join(subscription.ended);
   }
 
-  private void see(Event.Kind kind, dev.tuplet.v1.Event event) {
+  private void see(Event.Kind kind, dev.tuplet.v1.Event event, String position) {
     if (kind == Event.Kind.RESTARTED) stale.addAll(byId.keySet());
     else if (kind == Event.Kind.SYNCED) {
       for (long id : stale) change(id, null, byId.get(id));

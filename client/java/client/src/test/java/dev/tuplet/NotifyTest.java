@@ -41,6 +41,24 @@ class NotifyTest extends ServerTestBase {
   }
 
   @Test
+  void aPositionContinuesWithTheNextEventOfACommit() throws Exception {
+    var paid = Template.of("paid", Long.class);
+    String position;
+    try (var first = space.notify(paid, event -> {})) {
+      position = first.position();
+    }
+    space.writeMany(List.of(Tuple.of("paid", 0), Tuple.of("paid", 1), Tuple.of("paid", 2)));
+    for (long n = 0; n < 3; n++) {
+      var next = new CompletableFuture<Event<Tuple>>();
+      try (var subscription = space.notify(paid, position, next::complete)) {
+        assertEquals(n, next.get().tuple().getLong(1));
+        position = next.get().position();
+      }
+    }
+    invalid("expected the position", () -> space.notify(paid, "newest", event -> {}));
+  }
+
+  @Test
   void aSubscriptionThatOnlyListsTuplesEnds() throws Exception {
     var kinds = new ArrayList<Event.Kind>();
     space.write(Tuple.of("listed"));
