@@ -1,7 +1,10 @@
 /** What happens to a taken tuple if its program ends at once. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { t as m, open, type Space } from '../../src/index.ts';
 import { ServerProcess } from '../process/server-process.ts';
+import { Authority } from '../transport/authority.ts';
 import { Program, patiently, temporaryFolder } from './program.ts';
 
 const vouchers = ['voucher', m.int] as const;
@@ -73,6 +76,22 @@ test.serial('a tuple of a folder stays gone, whichever program runs the node', a
   await using space = await open(folder, patiently);
   t.is(await space.count(vouchers, all), 0);
   await new Program(t, folder, program).ended;
+  t.is(await space.count(vouchers, all), 0);
+});
+
+test.serial('the last receipts use the certificates and the token of their client', async (t) => {
+  const by = Authority.for(t);
+  const [token, file] = ['the-token-of-the-administrator', join(by.folder, 'token')];
+  writeFileSync(file, token);
+  const { certificate, key } = by.sign('server');
+  const tls = ['--client-tls-cert', certificate, '--client-tls-key', key];
+  const server = await ServerProcess.start({ arguments: [...tls, '--admin-token-file', file] });
+  t.teardown(() => server.dispose());
+  const url = `tuplets://${server.address}`;
+  await using space = await open(url, { ...patiently, token, tls: { ca: { file: by.file } } });
+  await space.write(['voucher', 1]);
+  const env = { ...process.env, TUPLET_CA: by.file, TUPLET_TOKEN: token };
+  await new Program(t, url, `${take} process.exit();`, { env }).ended;
   t.is(await space.count(vouchers, all), 0);
 });
 
