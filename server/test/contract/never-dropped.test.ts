@@ -1,0 +1,294 @@
+/** Only a worker or `delete` removes a job that has steps, and only a delay starts a job over (semantics 5.22, 15.6, 15.7). */
+import { type Claim, Failure, t as m, metaOf, type Space } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import { advanceUntil, shareNodes, startHouse } from './house.ts';
+
+shareNodes();
+
+const dayMs = 86_400_000;
+const ended = ['ended', m.rest] as const;
+
+async function startPayouts(t: ExecutionContext) {
+  const house = await startHouse(t);
+  const fields = { user: m.string, cents: m.int, note: m.nullable(m.string) };
+  const Payout = await house.space.define('payout', { fields, key: 'user', unique: true });
+  return { ...house, Payout, payout: Payout({ user: 'ann', cents: 100 }), all: Payout.where() };
+}
+
+/** Claims the only payout, and stores the step `debit`. */
+async function debited(space: Space): Promise<Claim> {
+  const claim = await space.claim(['payout', m.rest]);
+  await claim.step('debit', () => 100);
+  return claim;
+}
+
+/** An `onDead` that reports the cause, the amount and the steps. */
+function report({ cents }: { cents: number }, _: string, { ending, steps }: Claim) {
+  return [['ended', ending?.cause ?? '', cents, [...steps.keys()]]];
+}
+
+const interruptions = {
+  fails: (claim: Claim) => claim.fail('the bank is down', { retryInMs: 0 }),
+  dies: (claim: Claim) => claim.fail('the bank is down', { retry: false }),
+  'is released': (claim: Claim) => claim.release(),
+};
+
+for (const [how, interrupt] of Object.entries(interruptions))
+  for (const when of ['before', 'after'])
+    test(`a put ${when} a run with a step ${how} lets it finish with its old tuple [15.7, 5.36]`, async (t) => {
+      const { space, Payout, payout, all } = await startPayouts(t);
+      const debounce = () => space.put(Payout({ ...payout, cents: 50 }), { delayMs: 0 });
+      await space.put(payout);
+      const first = await debited(space);
+      if (when === 'before') await debounce();
+      await interrupt(first);
+      await debounce();
+      t.like(await space.get(Payout, 'ann'), { cents: 50 });
+
+      const retry = await space.claim(all);
+      t.deepEqual([retry.tuple.cents, [...retry.steps.keys()]], [100, ['debit']]);
+      t.is(retry.idempotencyKey, first.idempotencyKey);
+      await retry.complete([Payout({ ...payout, note: 'paid' })]);
+
+      const next = await space.claim(all);
+      t.deepEqual([next.tuple.cents, next.tuple.note, next.steps.size], [50, null, 0]);
+      t.not(next.idempotencyKey, first.idempotencyKey);
+    });
+
+test('a step that has only begun also keeps its job from starting over [5.20, 15.7]', async (t) => {
+  const { space, Payout, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  const first = await space.claim(all);
+  const keys: string[] = [];
+  const wire = (key: string): never => {
+    keys.push(key);
+    throw new Error('no answer');
+  };
+  await t.throwsAsync(first.step('wire', wire));
+  await space.put(Payout({ ...payout, cents: 50 }), { delayMs: 0 });
+  await first.release();
+  await t.throwsAsync((await space.claim(all)).step('wire', wire));
+  t.is(keys[1], keys[0]);
+});
+
+test('no take, transaction or wait gets a job with steps [5.22]', async (t) => {
+  const { node, space, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  await (await debited(space)).release();
+  t.is(await space.takeIfExists(all), undefined);
+  t.deepEqual(await space.takeMany([m.any, m.rest]), []);
+  t.is(await space.transact((tx) => tx.takeIfExists(all)), undefined);
+  space.worker(['thief'], async (_, claim) => [
+    ['ended', (await claim.waitFor('steal', all, { waitMs: 0 })) === undefined],
+  ]);
+  await space.write(['thief']);
+  t.deepEqual(await advanceUntil(node, space.take(ended)), ['ended', true]);
+  t.is(await space.delete(all), 1);
+});
+
+for (const [state, pause] of Object.entries({
+  delayed: (claim: Claim) => claim.sleep('pause', dayMs),
+  waiting: (claim: Claim) => claim.waitFor('approval', ['approval']),
+}))
+  test(`the lease of a ${state} job ends it through onDead [5.22]`, async (t) => {
+    const { node, space, payout, all } = await startPayouts(t);
+    await space.put(payout, { leaseMs: 3_000 });
+    const handler = async (_: unknown, claim: Claim): Promise<void> => {
+      await claim.step('debit', () => 100);
+      await pause(claim);
+    };
+    space.worker(all, handler, { onDead: report });
+    await space.read(all, { states: [state as 'waiting'] });
+    const [, cause, , steps] = await advanceUntil(node, space.take(['ended', m.any, m.any, m.any]));
+    t.like([cause, steps], ['expired', ['debit']]);
+    t.is(await space.count(all), 0);
+  });
+
+test('without onDead, a job with steps outlasts its lease, and stays dead [5.22]', async (t) => {
+  const { node, space, payout, all } = await startPayouts(t);
+  await space.put(payout, { leaseMs: 1_000 });
+  await (await debited(space)).release();
+  await node.advance(1_500);
+  t.is(await space.count(all), 1);
+  space.worker(all, () => t.fail('the job has expired'));
+  const dead = metaOf(await space.read(all, { states: ['dead'] }));
+  t.like(dead, { leaseEnd: undefined, job: { ending: { cause: 'expired' } } });
+});
+
+test('without onDead, a cancelled job is dead if it has steps, and otherwise leaves [5.27]', async (t) => {
+  const { space, Payout, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  await (await debited(space)).release();
+  await space.put(Payout({ user: 'bob', cents: 5 }));
+  const events = space.notify(all, { kinds: ['dead', 'cancelled'] });
+  await events.ready;
+  t.deepEqual([await space.cancel(all), await space.cancel(all)], [2, 0]);
+  space.worker(all, () => t.fail('the job is cancelled'));
+  const ends = [(await events.next()).value, (await events.next()).value];
+  t.deepEqual(ends.map((each) => `${each?.tuple.user} ${each?.kind}`).sort(), [
+    'ann dead',
+    'bob cancelled',
+  ]);
+  t.is(await space.count(all), 1);
+});
+
+test('of several transactions that cancel a running job, one gets it [15.12]', async (t) => {
+  const { space, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  const claim = await debited(space);
+  const aborted = new Promise((resolve) => claim.signal.addEventListener('abort', resolve));
+  const refund = () =>
+    space.transact(async (tx) => {
+      if (await tx.cancel(all, { reason: 'fraud' })) tx.write(['refund']);
+    });
+  await Promise.all([refund(), refund(), refund()]);
+  t.is(await space.count(['refund']), 1);
+  await aborted;
+  t.like(claim.signal.reason, { message: 'fraud' });
+  t.true(claim.signal.reason instanceof Failure);
+  await t.throwsAsync(claim.complete(), { message: /cancelled/ });
+});
+
+test('a transaction cancels no job that completes before its commit [15.12]', async (t) => {
+  const { space, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  const claim = await debited(space);
+  const [hasRead, canCommit] = [signal(), signal()];
+  const count = space.transact(async (tx) => {
+    const found = await tx.cancel(all);
+    hasRead.raise();
+    await canCommit.raised;
+    return found;
+  });
+  await hasRead.raised;
+  await claim.complete();
+  canCommit.raise();
+  t.is(await count, 0);
+});
+
+function signal(): { readonly raised: Promise<void>; raise(): void } {
+  let raise = (): void => {};
+  const raised = new Promise<void>((resolve) => {
+    raise = resolve;
+  });
+  return { raised, raise };
+}
+
+for (const how of ['write', 'put', 'one commit'] as const)
+  test(`a job that is submitted again after its cancel runs after onDead: ${how} [15.6, 15.12]`, async (t) => {
+    const { space, Payout, payout, all } = await startPayouts(t);
+    const again = Payout({ ...payout, cents: 50 });
+    await space.put(payout);
+    await (await debited(space)).release();
+    if (how !== 'one commit') await space.cancel(all);
+    const submitted =
+      how === 'one commit'
+        ? space.transact(async (tx) => void ((await tx.cancel(all)) && tx.write(again)))
+        : space[how](again);
+    if (how === 'one commit') await submitted;
+    space.worker(all, ({ cents }) => [['paid', cents]], { onDead: report });
+    await submitted;
+    t.deepEqual(await space.take(ended), ['ended', 'cancelled', 100, ['debit']]);
+    t.deepEqual(await space.take(['paid', m.int]), ['paid', 50]);
+  });
+
+test('a transaction cannot cancel a job that it writes, or put one that it cancels [15.12]', async (t) => {
+  const { space, payout, all } = await startPayouts(t);
+  const message = /cannot cancel a job that it writes/;
+  const writeFirst = space.transact(async (tx) => {
+    tx.write(payout);
+    await tx.cancel(all);
+  });
+  await t.throwsAsync(writeFirst, { message });
+  await space.put(payout);
+  const putLater = space.transact(async (tx) => {
+    await tx.cancel(all);
+    tx.put(payout);
+  });
+  await t.throwsAsync(putLater, { message });
+});
+
+for (const how of ['put', 'update'] as const)
+  test(`${how} neither starts, revives nor prolongs a job [3.12, 15.6]`, async (t) => {
+    const { space, Payout, payout, all } = await startPayouts(t);
+    const edit = async (note: string): Promise<void> => {
+      const { revision, ...before } = metaOf(await space.get(Payout, 'ann')) ?? {};
+      if (how === 'put') await space.put(Payout({ ...payout, note }));
+      else t.true(await space.update(Payout.where({ user: 'ann' }), { note }));
+      const after = await space.get(Payout, 'ann');
+      t.deepEqual({ ...after }, { ...payout, note });
+      t.deepEqual({ ...metaOf(after), revision }, { ...before, revision });
+    };
+    await space.write(payout, { delayMs: dayMs, leaseMs: 2 * dayMs });
+    await edit('delayed');
+    await space.put(payout, { delayMs: 0, leaseMs: dayMs });
+    await (await space.claim(all)).fail('later', { retryInMs: dayMs / 2 });
+    await edit('before a retry');
+    await space.jobs.redrive(all);
+    await (await debited(space)).fail('never', { retry: false });
+    await edit('dead');
+  });
+
+test('update has a condition, and keeps keys, kinds and sizes [3.12, 7.6]', async (t) => {
+  const { space, Payout, payout } = await startPayouts(t);
+  const ann = Payout.where({ user: 'ann' });
+  await space.write(['payout', 'ann', 100]);
+  t.false(await space.update(Payout.where({ user: 'ann', cents: 1 }), { note: 'no' }));
+  const reasonOf = (call: Promise<unknown>) => call.catch((error) => error.reason);
+  t.deepEqual(
+    await Promise.all(
+      [
+        space.update(ann, { user: 'bob' }),
+        space.update(ann, { cents: 'many' as never }),
+        space.update(ann, { note: 'x'.repeat(1_024 * 1_024) }),
+        space.update(ann, { note: undefined as never }),
+        space.update(Payout.where(), { cents: 1 }),
+        space.transact((tx) => tx.update(Payout.where({ user: 'bob' }), { cents: 1 })),
+      ].map(reasonOf),
+    ),
+    [
+      'ROUTE_CHANGES',
+      'FIELD_MISMATCH',
+      'TUPLE_TOO_LARGE',
+      'REQUEST_INVALID',
+      'REQUEST_INVALID',
+      'CONDITION_FAILED',
+    ],
+  );
+  const seen = await space.transact((tx) => {
+    tx.update(ann, { note: 'added' });
+    tx.increment(ann, 'cents', 1);
+    return tx.get(Payout, 'ann');
+  });
+  for (const each of [seen, await space.get(Payout, 'ann')])
+    t.deepEqual({ ...each }, { ...payout, cents: 101, note: 'added' });
+});
+
+test('neither update nor increment changes a schedule [3.12]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.schedules.set('daily', { every: dayMs }, ['report']);
+  const schedule = ['tuplet/schedule', m.rest] as const;
+  await t.throwsAsync(space.update(schedule, { 1: 'other' }), { message: /only the servers/ });
+  await t.throwsAsync(space.increment(schedule, 2), { message: /only the servers/ });
+});
+
+test('an old program passes on a field that it does not know [7.17]', async (t) => {
+  const { space } = await startHouse(t);
+  const fields = { id: m.int, stage: m.int };
+  const Old = await space.define('order', { fields });
+  const Order = await space.define('order', {
+    fields: { ...fields, coupon: m.nullable(m.string) },
+    version: 2,
+  });
+  await space.write(Order({ id: 1, stage: 0, coupon: 'HALF' }));
+  await (await space.claim(Old.where())).complete([Old({ id: 1, stage: 1 })]);
+  await space.transact(async (tx) => tx.write(['order', (await tx.take(Old.where())).id, 2]));
+  await space.write(Old({ ...(await space.take(Old.where())), stage: 3 }));
+  t.like(await space.read(Order.where()), { stage: 3, coupon: 'HALF' });
+
+  await space.write(Order({ id: 2, stage: 0 }));
+  const guess = space.transact(async (tx) => {
+    for (const { id } of await tx.takeMany(Old.where())) tx.write(Old({ id, stage: 4 }));
+  });
+  await t.throwsAsync(guess, { message: /lacks fields that a newer program has added/ });
+});
