@@ -8,10 +8,9 @@ import {
   metaOf,
   type Named,
   type Pattern,
-  type PutOptions,
   type Space,
-  type Timestamp,
   type Transaction,
+  type TupleType,
   TupletError,
   t,
   type Writable,
@@ -102,8 +101,8 @@ export class LoadedTuples {
         const [old, key] = [present[at], keys[at] as Writable];
         const filled = old === undefined ? null : filledIn(old, tuple);
         if (filled === null ? !canAdd : Object.keys(filled).length === 0) continue;
-        if (old !== undefined && hasBegun(old)) throw this.#rejected(old, begunJob);
-        tx.put(this.#type({ ...(old ?? tuple), ...filled } as never) as Named, timesOf(old));
+        if (filled === null) tx.put(this.#type(tuple as never) as Named);
+        else this.#update(tx, tuple, filled);
         changes.push({ key, filled });
       }
       if (changes.length > 0)
@@ -154,18 +153,21 @@ export class LoadedTuples {
       for (const [at, { key, filled }] of changes.entries()) {
         const old = present[at];
         if (filled === null) tx.delete(this.#type, key);
-        if (filled === null || old === undefined || hasBegun(old)) continue;
+        if (filled === null || old === undefined) continue;
         // A value that a program has changed since then stays.
         const nulls = Object.keys(filled)
           .filter((name) => isDeepStrictEqual(old[name], filled[name]))
           .map((name) => [name, null]);
-        tx.put(
-          this.#type({ ...old, ...Object.fromEntries(nulls) } as never) as Named,
-          timesOf(old),
-        );
+        if (nulls.length > 0) this.#update(tx, old, Object.fromEntries(nulls));
       }
       return true;
     });
+  }
+
+  /** Unlike a put, an update does not wait for a job that is ending. */
+  #update(tx: Transaction, tuple: Row, values: Row): void {
+    const key = Object.fromEntries(this.#key.map(({ name }) => [name, tuple[name]]));
+    tx.update((this.#type as TupleType<Row>).where(key), values as never);
   }
 
   #rejected(tuple: Row, reason: string): Error {
@@ -176,27 +178,6 @@ export class LoadedTuples {
 /** The load is then retried. */
 function overtaken(): Error {
   return new Error('another process has begun to load the table');
-}
-
-const begunJob =
-  'its tuple is a job that has failed, waits or was stopped, and filling its nulls would restart it; let it end, or put it with these fields yourself';
-
-/** Whether a put would make a job start over, or forget its failures. A put waits for a claim to end. */
-function hasBegun(tuple: Row): boolean {
-  const { state, failures = 0, job } = metaOf(tuple as never) ?? {};
-  if (state === 'claimed') return false;
-  const hasProgress = job !== undefined && (job.steps.length > 0 || job.wait !== undefined);
-  return state === 'dead' || failures > 0 || job?.ending !== undefined || hasProgress;
-}
-
-/** The rest of a tuple's lease and delay, which a put would remove. */
-function timesOf(old: Row | undefined): PutOptions {
-  const { leaseEnd, state, job } = (old && metaOf(old as never)) ?? {};
-  const msUntil = (end: Timestamp): number => Math.max(1, end.toMilliseconds() - Date.now());
-  return {
-    ...(leaseEnd && { leaseMs: msUntil(leaseEnd) }),
-    ...(state === 'delayed' && job?.due && { delayMs: msUntil(job.due) }),
-  };
 }
 
 /** The fields that replace the nulls of a tuple, which would erase their columns. */

@@ -115,15 +115,22 @@ async function annotated(t: ExecutionContext, table: string, items: readonly str
 
 type Changed = ['stock', string, 2];
 const stockOf = (item: string) => ['stock', item, m.int] as const;
-const claimOf = (space: Space, item: string): Promise<Claim<unknown>> => space.claim(stockOf(item));
+const claimOf = (space: Space, item: string): Promise<Claim> => space.claim(stockOf(item));
 
 /** Each function changes the amount of an item from 1 to 2. */
 const waysToChange: Record<string, (space: Space, next: Changed) => Promise<unknown>> = {
   put: (space, next) => space.put(next),
   'put with a delay': (space, next) => space.put(next, { delayMs: hourMs }),
+  update: (space, [, item]) => space.update(stockOf(item), { 2: 2 }),
   increment: (space, [, item]) => space.increment(stockOf(item), 2),
   'tx.put': (space, next) => space.transact((tx) => tx.put(next)),
   'tx.increment': (space, [, item]) => space.transact((tx) => tx.increment(stockOf(item), 2)),
+  'tx.update': (space, [, item]) => space.transact((tx) => tx.update(stockOf(item), { 2: 2 })),
+  'tx.cancel and tx.write': (space, next) =>
+    space.transact(async (tx) => {
+      await tx.cancel(stockOf(next[1]));
+      tx.write(next);
+    }),
   'tx.take and tx.write': (space, next) =>
     space.transact(async (tx) => {
       await tx.take(stockOf(next[1]));
@@ -181,7 +188,7 @@ test('a record keeps its row and its other columns in each state of its job [15.
 });
 
 test('a job that is debounced while it runs keeps its row, however that run ends [15.7]', async (t) => {
-  const ends: Record<string, (claim: Claim<unknown>) => Promise<void>> = {
+  const ends: Record<string, (claim: Claim) => Promise<void>> = {
     completed: (claim) => claim.complete(),
     failed: (claim) => claim.fail('no', { retry: false }),
     released: (claim) => claim.release(),
@@ -768,7 +775,7 @@ test('a load starts over after an interruption, and no write-behind begins befor
   await t.throwsAsync(done, { message: /load of unfinished is not complete/ });
 });
 
-test('a load restarts no job that was stopped or has steps', async (t) => {
+test('a load fills the nulls of jobs that were cancelled or have steps, and restarts none', async (t) => {
   const { space, Seat, options } = await withSeats('begun');
   await load(space, Seat, options);
   await space.cancel(Seat.where({ id: 550 }), { reason: 'the customer has left' });
@@ -776,13 +783,13 @@ test('a load restarts no job that was stopped or has steps', async (t) => {
   await claim.step('charge', () => 1);
   await claim.release({ retryInMs: hourMs });
   const Coded = await space.define('seat', codedSeat);
-  for (const id of [550, 560]) {
-    const message = new RegExp(`{"id":${id}}: its tuple is a job`);
-    await t.throwsAsync(load(space, Coded, options), { message });
-    t.is(await space.count(Coded.where({ code: m.string })), 0);
-    await space.delete(Coded.where({ id }));
-  }
+  const jobs = async () =>
+    (await space.getMany(Coded, [550, 560])).map((seat) => seat && metaOf(seat)?.job);
+  const before = await jobs();
+  t.like(before, [{ ending: { cause: 'cancelled' } }, { steps: [{ name: 'charge' }] }]);
   t.is(await load(space, Coded, options), 600);
+  t.is(await space.count(Coded.where({ code: m.string })), 600);
+  t.deepEqual(await jobs(), before);
 });
 
 test('two rows swap a unique value in one commit if its constraint is deferrable', async (t) => {
