@@ -120,7 +120,7 @@ class Pump {
    */
   async #claimAndMove(): Promise<boolean> {
     const { signal } = this.#run;
-    let claim: Claim | undefined;
+    let claim: Claim<unknown[]> | undefined;
     try {
       claim = await this.#space.claim([...this.#head, t.any], { maxErrors: 0, signal });
       await this.#move(claim.tuple[this.#head.length] as unknown[], claim);
@@ -142,7 +142,7 @@ class Pump {
   }
 
   /** Writes the next rows, as soon as there are some. `written` are the ids of the last ones. */
-  async #move(written: readonly unknown[], claim: Claim<unknown>): Promise<void> {
+  async #move(written: readonly unknown[], claim: Claim): Promise<void> {
     const { signal, retry } = this.#run;
     const hasOld = written.length > 0;
     while (!signal.aborted && !claim.isLost) {
@@ -181,7 +181,7 @@ class Pump {
   }
 
   /** Resolves with false if no row was written, because one of them is rejected. */
-  async #write(rows: readonly Row[], claim: Claim<unknown>): Promise<boolean> {
+  async #write(rows: readonly Row[], claim: Claim): Promise<boolean> {
     const { tuple = (row: Row) => row['tuple'] as WritableTuple } = this.#options;
     try {
       const ids = rows.map(({ id }) => id as Writable);

@@ -327,12 +327,13 @@ const ofSpace = (
   readEach: (wrong) => space.readEach(['a'], wrong).next(),
   view: (wrong) => space.view(['a'], wrong),
   takeIfExists: (wrong) => space.takeIfExists(['a'], wrong),
-  claimMany: (wrong) => space.claimMany(['a'], { limit: 2, min: 1, ...wrong }),
+  claimMany: (wrong) => space.claimMany(['a'], wrong),
   takeMany: (wrong) => space.takeMany(['a'], wrong),
   claim: (wrong) => space.claim(['a'], wrong),
   transact: (wrong) => space.transact((tx) => tx.write(['a']), wrong),
   worker: (wrong) => space.worker(['a'], () => {}, wrong),
   increment: (wrong) => space.increment(['a', 1], 1, 1, wrong),
+  update: (wrong) => space.update(['a', 1], { 1: 2 }, wrong),
   count: (wrong) => space.count(['a'], wrong),
   waitQueues: (wrong) => space.waitQueues(['a'], wrong),
   define: (wrong) => space.define('a', {}, wrong),
@@ -346,13 +347,12 @@ const ofSpace = (
   min: (wrong) => space.min(['a'], 1, wrong),
   max: (wrong) => space.max(['a'], 1, wrong),
   renew: (wrong) => space.renew(1, 5, wrong),
-  cancel: (wrong) => space.delete(1, wrong),
+  cancel: (wrong) => space.cancel({ id: 1 }, wrong),
   notify: (wrong) => space.notify(['a'], wrong),
 });
 const ofGroups = (space: Space) => [
   {
     redrive: (wrong) => space.jobs.redrive(['a'], wrong),
-    stop: (wrong) => space.cancel(['a'], { reason: 'b', ...wrong }),
     history: (wrong) => space.jobs.history(['a'], wrong),
   } satisfies Calls<Space['jobs']>,
   {

@@ -102,12 +102,47 @@ async function storedTypes(something: unknown): Promise<void> {
     ['reading', { value: number }]
   >();
   expectTypeOf(await space.delete(['job', t.any])).toEqualTypeOf<number>();
-  expectTypeOf(await space.delete(5)).toEqualTypeOf<boolean>();
-  expectTypeOf(await space.delete(await space.write(['b']))).toEqualTypeOf<boolean>();
+  expectTypeOf(await space.delete({ id: 5 })).toEqualTypeOf<number>();
+  expectTypeOf(await space.delete(await space.write(['b']))).toEqualTypeOf<number>();
+  expectTypeOf(await space.cancel(['job', t.any], { reason: 'no' })).toEqualTypeOf<number>();
+  // @ts-expect-error an id needs its name
+  await space.delete(5);
   // @ts-expect-error a Map in a record is no value
   await space.write(['job', { a: [new Map()] }]);
   // @ts-expect-error one tuple is not a list of tuples
   await space.writeMany(['job', 1]);
+}
+
+/** Never called: only its types are tested. */
+async function namedFields(): Promise<void> {
+  const Seat = await space.define('seat', { fields: { id: t.int, state: t.string } });
+  type Seat = ReturnType<typeof Seat>;
+  const seat = Seat.where({ id: 1 });
+  expectTypeOf(await space.update(seat, { state: 'sold' })).toEqualTypeOf<boolean>();
+  await space.update(['seat', 1, t.string], { 2: 'sold' });
+  // @ts-expect-error the tag has no such field
+  await space.update(seat, { status: 'sold' });
+  // @ts-expect-error the field is a string
+  await space.update(seat, { state: 5 });
+  // @ts-expect-error a list has no names
+  await space.update(['seat', 1, t.string], { state: 'sold' });
+  await space.transact((tx) => {
+    tx.update(seat, { state: 'sold' });
+    // @ts-expect-error the tag has no such field
+    tx.update(seat, { status: 'sold' });
+    // @ts-expect-error the field is a string
+    tx.update(seat, { state: 5 });
+  });
+
+  const release = (claim: Claim): Promise<void> => claim.release();
+  const claim = await space.claim(seat);
+  await release(claim);
+  await release(await space.claim(['a', t.int]));
+  expectTypeOf(await claim.step('date', () => new Date())).toEqualTypeOf<Date>();
+  expectTypeOf(await claim.step('seat', () => space.take(seat))).toEqualTypeOf<Seat>();
+  expectTypeOf(await claim.transact('seats', (tx) => tx.takeMany(seat))).toEqualTypeOf<Seat[]>();
+  const held = await claim.step('both', () => ({ seat: claim.tuple, at: new Date() }));
+  expectTypeOf(held).toEqualTypeOf<{ seat: Seat; at: Date }>();
 }
 
 type Json = null | boolean | number | string | Json[] | { [key: string]: Json };
@@ -123,6 +158,7 @@ async function recursiveTypes(json: Json, tree: Tree): Promise<void> {
 
 test('types follow from templates [1.13]', (tt) => {
   tt.is(typeof recursiveTypes, 'function');
+  tt.is(typeof namedFields, 'function');
   tt.is(typeof calls, 'function');
   tt.is(typeof storedTypes, 'function');
   expectTypeOf<
