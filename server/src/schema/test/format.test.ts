@@ -74,7 +74,7 @@ function* partitionSamples(): Generator<Uint8Array> {
   });
   driver.know(away);
   driver.hand(op(away, 1), driver.write('handed', { leaseMs: 1_000 }));
-  driver.cancel(driver.write('cancelled'));
+  driver.delete(driver.write('cancelled'));
   const cut = new SnapshotCut(driver.state, driver.level);
   for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) yield chunk.slice();
 }

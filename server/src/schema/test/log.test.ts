@@ -108,7 +108,7 @@ const written = fc.array(newTuple, { minLength: 1, maxLength: 5 });
 const one = <K extends 'know' | 'end' | 'forget-session'>(kind: K) =>
   fc.record({ kind: fc.constant(kind), session: as<SessionId>(wide) });
 
-const reason = fc.option(fc.string({ minLength: 1 }), { nil: undefined });
+const reason = fc.string({ minLength: 1 });
 const pause = fc.option(fc.nat({ max: 1e9 }), { nil: undefined });
 const claimKey = fc.record({ tuple: as<TupleId>(wide), revision: as<LogIndex>(wide) });
 const claim = fc.option(
@@ -195,6 +195,16 @@ const action = fc.oneof(
     ...{ kind: fc.constant('increment' as const), template, field: fc.nat() },
     delta: fc.nat().map((value) => encodeValue(value)),
   }),
+  fc.record({
+    ...{ kind: fc.constant('update' as const), template, tupleBytesMax: fc.nat() },
+    fields: fc.array(
+      fc.record({
+        field: fc.integer({ min: 1, max: 63 }),
+        value: fc.nat().map((value) => encodeValue(value)),
+      }),
+    ),
+  }),
+  fc.record({ kind: fc.constant('cancel' as const), job: tuple, reason }),
   fc.record({ kind: fc.constant('take' as const) }),
   fc.record({ kind: fc.constant('claim' as const), claim: claimKey, holders: fc.nat(3) }),
 );
@@ -283,7 +293,14 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
   }),
   prepare: fc.record({ kind: fc.constant('prepare'), attempt, age: wide, part }),
   abort,
-  cancel: fc.record({ kind: fc.constant('cancel'), operation, tuple, space, reason }),
+  cancel: fc.record({
+    kind: fc.constant('cancel'),
+    operation,
+    tuple,
+    space,
+    reason,
+    deletes: fc.boolean(),
+  }),
   renew: fc.record({ kind: fc.constant('renew'), operation, tuple, leaseMs: lease, space }),
   unchanged: fc.record({ kind: fc.constant('unchanged'), operation, rejection }),
   expire: fc.record({ kind: fc.constant('expire'), tuples }),
@@ -515,23 +532,27 @@ test('numbers out of range are rejected', (t) => {
   });
   rejected({ kind: 'hand', operation: to, tuples: [] });
   rejected({ kind: 'hand', operation: to, tuples: [4 as TupleId, 4 as TupleId] });
+  const why = { reason: 'no', deletes: true };
   rejected({
     kind: 'cancel',
     operation: { kind: 'request', requestId: 'AB', space: 1 as SpaceId },
     tuple: 1 as TupleId,
     space: 1 as SpaceId,
+    ...why,
   });
   rejected({
     kind: 'cancel',
     operation: { kind: 'request', requestId: 'ab', space: 0 as SpaceId },
     tuple: 1 as TupleId,
     space: 1 as SpaceId,
+    ...why,
   });
   rejected({
     kind: 'cancel',
     operation: { kind: 'request', requestId: 'abc', space: 1 as SpaceId },
     tuple: 1 as TupleId,
     space: 1 as SpaceId,
+    ...why,
   });
 });
 

@@ -73,7 +73,7 @@ function partitionState(): Uint8Array {
   for (let each = 0; each < tuples; each += 1) {
     // From the middle on, cancel earlier tuples so that new ones reuse their places, last one
     // first.
-    if (each === tuples / 2) for (const id of gone) d.cancel(id);
+    if (each === tuples / 2) for (const id of gone) d.delete(id);
     const bytes = encodeTuple(['tuple', each, 'x'.repeat(50)]);
     const written = { slot: 0 as Slot, bytes, leaseMs: undefined };
     const conditions = { operation: undefined, handOvers: [] };

@@ -111,7 +111,13 @@ test('waiting takes are compared with the large heads of ordered keys only up to
   for (let key = 1; key <= 1_000; key += 1)
     group.receive(1, take(group, operation(session, key), template('job', key)));
   while (group.leader?.hasSlices) group.settle();
-  const cancel = { kind: 'cancel', operation: undefined, space: testSpace } as const;
+  const cancel = {
+    kind: 'cancel',
+    operation: undefined,
+    space: testSpace,
+    reason: 'old',
+    deletes: true,
+  } as const;
   const count = countKeys(
     () => applyDirectly(group, { ...cancel, tuple: ids[0] as TupleId }),
     size,

@@ -13,7 +13,7 @@ import type { Change } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
 import { incremented } from '../../partition/grid/increment.ts';
-import { incrementing, putting, writing } from '../../partition/test/testing-changes.ts';
+import { deletion, incrementing, putting, writing } from '../../partition/test/testing-changes.ts';
 import { comparable } from '../../partition/test/testing-driver.ts';
 import {
   any,
@@ -109,7 +109,7 @@ test('a request that was answered "nothing" never acts later, even under a new l
   );
   t.like(first[3], { rejection: { cause: 'not-a-number' } });
   const row = group.state.tuples.oldest(testSpace);
-  send('05', { kind: 'cancel', space: testSpace, tuple: group.state.tuples.idOf(row) });
+  send('05', deletion(group.state.tuples.idOf(row)));
   group.take('result');
   group.elect();
   send('03', absent);
@@ -188,7 +188,7 @@ test('a full disk rejects new data before it is logged [10.1]', (t) => {
   );
   // Changes that free space or add no data still work.
   const tuple = group.state.tuples.idOf(group.state.tuples.oldest(testSpace));
-  const cancel = { kind: 'cancel', space: testSpace, tuple } as const;
+  const cancel = deletion(tuple);
   group.receive(1, mutate(group, operation(session, 9), cancel));
   group.settle();
   t.deepEqual(results(group), ['cancelled']);
@@ -458,10 +458,7 @@ test('an increment finds nothing if its tuple is cancelled before it', (t) => {
   const session = withSession(group);
   const [tuple] = put(group, newTuple('counter', 5));
   increment(group, operation(session, 1));
-  group.receive(
-    1,
-    mutate(group, undefined, { kind: 'cancel', space: testSpace, tuple: tuple as TupleId }),
-  );
+  group.receive(1, mutate(group, undefined, deletion(tuple as TupleId)));
   increment(group, operation(session, 2));
   group.settle();
   t.deepEqual(results(group), ['committed', 'cancelled', 'CONDITION_FAILED']);
@@ -543,7 +540,7 @@ test('cancel and renew write an entry whether they find the tuple or not', (t) =
   const group = newGroup();
   const session = withSession(group);
   const missing = idIn(group.partition, 999) as TupleId;
-  const cancel = { kind: 'cancel', space: testSpace, tuple: missing } as const;
+  const cancel = deletion(missing);
   group.receive(1, mutate(group, operation(session, 1), cancel));
   group.receive(1, mutate(group, operation(session, 2), { ...cancel, kind: 'renew', leaseMs: 10 }));
   t.is(group.pending.length, 2);
@@ -557,7 +554,7 @@ test('cancel and renew write an entry whether they find the tuple or not', (t) =
 test('cancel and renew do not find a tuple of another space', (t) => {
   const group = newGroup();
   const [tuple] = put(group, newTuple('job', 1));
-  const change = { kind: 'cancel', space: 2 as typeof testSpace, tuple: tuple as TupleId } as const;
+  const change = deletion(tuple as TupleId, 2 as typeof testSpace);
   group.receive(1, mutate(group, undefined, change));
   group.settle();
   t.deepEqual(

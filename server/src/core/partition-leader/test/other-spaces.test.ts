@@ -5,7 +5,13 @@ import { present } from '../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { ClaimKey } from '../../../schema/gen/log.ts';
-import { attemptOf, completing, partOf, writing } from '../../partition/test/testing-changes.ts';
+import {
+  attemptOf,
+  completing,
+  deletion,
+  partOf,
+  writing,
+} from '../../partition/test/testing-changes.ts';
 import {
   any,
   applyDirectly,
@@ -54,7 +60,7 @@ test('a large or locked tuple of another space gets the answers of a tuple that 
   const callsFor = (tuple: TupleId): ToLeader[] => {
     const settlement = { kind: 'release', retryMs: 0 } as const;
     const changes: Change[] = [
-      { kind: 'cancel', space, tuple },
+      deletion(tuple, space),
       { kind: 'renew', space, tuple, leaseMs: 1 },
       { kind: 'settle', space, claims: [{ tuple, revision, settlement }] },
       { ...transaction(completing({ tuple, revision })), space },

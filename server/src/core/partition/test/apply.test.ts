@@ -398,7 +398,7 @@ test('a tuple whose deadline equals the timestamp is invisible forever [4.25]', 
   t.false(d.state.tuples.rows.visible(d.state.tuples.rowOf(id), d.state.timestampMs));
   t.is(taken(d.hand(op(away, 1), id)), 'miss');
   t.is(d.do(commit).kind, 'miss');
-  t.like(d.cancel(id), { result: { kind: 'cancelled', found: false } });
+  t.like(d.delete(id), { result: { kind: 'cancelled', found: false } });
   const renewed = d.do({
     kind: 'renew',
     operation: undefined,
@@ -423,10 +423,11 @@ test("a lease starts at the entry's timestamp, and a renewal replaces it, even w
   t.is(d.state.tuples.deadlines.nextMs, Number.POSITIVE_INFINITY);
 });
 
-test('a put keeps id and age, sets the lease, and its revision is its log position [3.15, 15.5]', (t) => {
+test('a put keeps id, age and lease, or sets another, and its revision is its log position [3.15, 15.6]', (t) => {
   const d = new Driver();
   d.defineKey('k');
   const id = d.put(['k', 'a', 1], { leaseMs: 50 });
+  const leaseEndMs = d.timestampMs + 50;
   d.put(['k', 'b', 1]);
   t.is(d.put(['k', 'a', 2]), id);
   const after = d.state.tuples.stored(d.state.tuples.rowOf(id));
@@ -434,7 +435,7 @@ test('a put keeps id and age, sets the lease, and its revision is its log positi
     ['k', 'a', 2],
     ['k', 'b', 1],
   ]);
-  t.like(after, { leaseEndMs: undefined, revision: d.state.appliedIndex });
+  t.like(after, { leaseEndMs, revision: d.state.appliedIndex });
   d.commit([putting(record(['k', 'a', 3], { leaseMs: 5 }))]);
   t.is(d.state.tuples.stored(d.state.tuples.rowOf(id)).leaseEndMs, (d.timestampMs + 5) as never);
   const [event] = d.allEvents().slice(-1);
@@ -469,7 +470,7 @@ test('a dropped space loses its ready tuples in batches, and the others when the
   d.receipt(away, 1, ids[3] as TupleId);
   d.end(away);
   t.like(d.state.tuples.counts(), { ready: 1, handed: 0 });
-  t.deepEqual(d.events().slice(-1), ['cancelled a']);
+  t.deepEqual(d.events().slice(-1), ['deleted a']);
   t.deepEqual([...d.state.tuples.spaces()], [2 as SpaceId]);
 });
 
@@ -537,7 +538,7 @@ test('the results and tuples of a session are counted until its low watermark pa
   t.is(d.state.sessions.bytesOf(away), 0);
   d.hand(op(away, 1), id);
   t.is(d.state.sessions.bytesOf(away), 12 + 512);
-  d.cancel(d.write('b'), op(away, 3));
+  d.delete(d.write('b'), op(away, 3));
   t.is(d.state.sessions.bytesOf(away), 12 + 512 + 16);
   t.is(d.state.sessions.bytesOf(away, op(away, 2).sequence), 16);
   d.receipt(away, 1, id, 4);

@@ -12,7 +12,7 @@ const fresh: Original = {
   dueMs: undefined,
   failedAtMs: undefined,
   isDead: false,
-  stop: undefined,
+  endingReason: undefined,
   deliveries: 0,
   failures: 0,
   crashes: 0,

@@ -63,7 +63,7 @@ function compare(state: PartitionState, model: StateModel): void {
     strictEqual(job?.claimedAtMs !== undefined, tupleState === 'claimed');
     strictEqual(job?.dueMs ?? Infinity, dueMs);
     deepStrictEqual(job?.reasons ?? [], reasons);
-    deepStrictEqual(job?.steps ?? [], steps);
+    deepStrictEqual(comparable(job?.steps ?? []), comparable(steps));
   }
   const outboxMessages = state.outbox.receivers().flatMap((to) => state.outbox.to(to));
   deepStrictEqual(
@@ -193,6 +193,11 @@ test('a space behaves like its model for every command (E1 to E5, T2 to T6)', (t
   t.pass();
 });
 
+test('jobs with steps behave like their model [5.22, 5.27, 15.6, 15.7, 15.12]', (t) => {
+  fc.assert(fc.property(choices(150, true), behavesLikeModel), { numRuns });
+  t.pass();
+});
+
 test('no entry depends on how much its templates read', (t) => {
   const counted = Object.getOwnPropertyDescriptor(matching, 'bytes') ?? {};
   let bytes = 0;
@@ -217,11 +222,12 @@ test('no entry depends on how much its templates read', (t) => {
 
 test('a snapshot that is cut while entries continue equals the state at its index', (t) => {
   const property = fc.property(
-    choices(60),
-    choices(60),
-    choices(60),
+    fc.boolean().chain((isForJobs) => {
+      const history = choices(60, isForJobs);
+      return fc.tuple(history, history, history);
+    }),
     fc.nat({ max: 400 }),
-    (before, during, after, size) => {
+    ([before, during, after], size) => {
       const state = new PartitionState({ partition: testPartition, limits });
       const model = new StateModel(testPartition, testLimits);
       const twin = new StateModel(testPartition, testLimits);
@@ -265,6 +271,6 @@ test('a snapshot that is cut while entries continue equals the state at its inde
       strictEqual(stateHashOf(loaded), stateHashOf(state));
     },
   );
-  fc.assert(property, { numRuns: Math.ceil(numRuns / 3) });
+  fc.assert(property, { numRuns: Math.ceil(numRuns / 2) });
   t.pass();
 });

@@ -2,6 +2,7 @@
 
 import { encodeTuple, encodeValue, type Template, type Value } from '@tuplet/proto';
 import type { PartitionId, SpaceId, TupleId } from '../../../base/ids.ts';
+import type { CancelChange } from '../../../schema/gen/coordination.ts';
 import type {
   AttemptId,
   Checks,
@@ -50,6 +51,25 @@ export function taking(target: TupleId): TestChange {
 /** With a step, the claim continues. */
 export function completing({ tuple, revision }: ClaimKey, step?: Step): TestChange {
   return { action: { kind: 'claim', claim: { tuple, revision }, step, holders: 1 } };
+}
+
+export function updating(
+  template: Template,
+  field: number,
+  value: Value,
+  target?: TupleId,
+): TestChange {
+  const fields = [{ field, value: encodeValue(value) }];
+  return { target, action: { kind: 'update', template, fields, tupleBytesMax: 2 ** 20 } };
+}
+
+export function cancelling(job: TupleId): TestChange {
+  return { action: { kind: 'cancel', job, reason: 'not wanted' } };
+}
+
+/** Deletes a tuple by its id. With an `operation`, it is also a command. */
+export function deletion(tuple: TupleId, space = 1 as SpaceId): CancelChange {
+  return { kind: 'cancel', space, tuple, reason: 'not needed', deletes: true };
 }
 
 export function numbered(changes: readonly TestChange[]): PartChange[] {

@@ -45,7 +45,7 @@ import { plainDefinition } from '../grid/definition.ts';
 import type { Outcome } from '../outcome.ts';
 import { PartitionState } from '../partition-state.ts';
 import { SnapshotLoader } from '../snapshot/snapshot-load.ts';
-import { committing, partOf, putting, type TestChange } from './testing-changes.ts';
+import { committing, deletion, partOf, putting, type TestChange } from './testing-changes.ts';
 import { readEvents } from './testing-events.ts';
 
 /** A session whose home is another partition. */
@@ -148,8 +148,8 @@ export class Driver {
     return this.do({ kind: 'end', session });
   }
 
-  cancel(id: TupleId, operation?: Operation): Outcome {
-    return this.do({ kind: 'cancel', operation, tuple: id, space: home });
+  delete(id: TupleId, operation?: Operation): Outcome {
+    return this.do({ ...deletion(id), operation });
   }
 
   /** Makes field 1 the unique key of a tag. */

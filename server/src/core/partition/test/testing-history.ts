@@ -35,6 +35,7 @@ import { levels } from '../../../schema/levels.ts';
 import { plainDefinition } from '../grid/definition.ts';
 import {
   attemptOf,
+  cancelling,
   completing,
   deleting,
   incrementing,
@@ -42,6 +43,7 @@ import {
   putting,
   type TestChange,
   taking,
+  updating,
   writing,
 } from './testing-changes.ts';
 import { templateOf } from './testing-driver.ts';
@@ -82,15 +84,25 @@ export interface Choice {
   readonly c: number;
   readonly d: number;
   readonly stepMs: number;
+  /** Whether the command is one of `jobMakers`. */
+  readonly isForJobs: boolean;
 }
 
 const any = { kind: 'any' } as const;
 const number: fc.Arbitrary<number> = fc.nat({ max: 1_000_000 });
 
 /** Creates sequences of up to `commands` commands. */
-export function choices(commands: number): fc.Arbitrary<Choice[]> {
+export function choices(commands: number, isForJobs = false): fc.Arbitrary<Choice[]> {
   const stepMs = fc.oneof(fc.constant(0), fc.nat({ max: 20 }), fc.nat({ max: 150 }));
-  const choice = fc.record({ kind: number, a: number, b: number, c: number, d: number, stepMs });
+  const choice = fc.record({
+    kind: number,
+    a: number,
+    b: number,
+    c: number,
+    d: number,
+    stepMs,
+    isForJobs: fc.constant(isForJobs),
+  });
   return fc.array(choice, { minLength: 1, maxLength: commands, size: 'max' });
 }
 
@@ -123,10 +135,31 @@ const makers: readonly Make[] = [
     c.b % 4 === 0 ? { kind: 'drop-space', space: pick(testSpaces, c.a) } : { kind: 'lead' },
 ];
 
+/** These work on a few records in one space, so that a job gets steps, is debounced, expires and is ended. */
+const jobMakers: readonly Make[] = [
+  ...repeat(4, makeJobClaim),
+  ...repeat(3, (m, c) => ({ kind: 'commit', operation: undefined, part: jobPartOf(m, c) })),
+  (m, c): Command => ({
+    kind: 'prepare',
+    attempt: attemptOf(1, m.index),
+    age: c.b,
+    part: jobPartOf(m, c),
+  }),
+  ...repeat(2, (m, c) => makeDeliver(m, { ...c, d: 1 })),
+  ...repeat(2, (m, c) => makeSettle(m, { ...c, c: 0 })),
+  ...repeat(2, makeJobStep),
+  (m, c): Command => makeCancel(m, { ...c, b: c.b % 8 === 0 ? 0 : 1, c: 0 }),
+  (m, c): Command => makeRenew(m, { ...c, c: 0 }),
+  makeExpire,
+];
+
 /** Creates the entry for some random numbers. It also depends on the state of the model. */
 export function entryOf(model: StateModel, choice: Choice): Entry {
   const timestampMs = (Math.max(model.timestampMs, 1_000) + choice.stepMs) as TimestampMs;
-  const make = model.index < testSpaces.length ? makeDefine : pick(makers, choice.kind);
+  const make =
+    model.index < testSpaces.length
+      ? makeDefine
+      : pick(choice.isForJobs ? jobMakers : makers, choice.kind);
   return { level: levels.levelMax, timestampMs, command: make(model, choice) };
 }
 
@@ -213,6 +246,29 @@ function makeHand(model: StateModel, choice: Choice): Command {
   }
   const claim = choice.a % 2 === 0 ? undefined : claimOptions(choice);
   return { kind: 'hand', operation: sessionOperation(choice), tuples, claim };
+}
+
+/** Each take has a new sequence, so none is a repetition. */
+function makeJobClaim(model: StateModel, choice: Choice): Command {
+  const ready = [...model.tuples.values()].filter(({ state }) => state === 'ready');
+  if (ready.length === 0)
+    return { kind: 'commit', operation: undefined, part: jobPartOf(model, choice) };
+  const sequence = model.index as number as Sequence;
+  const operation = { ...sessionOperation({ ...choice, d: 4 }), sequence };
+  const claim = choice.a % 5 === 0 ? undefined : claimOptions(choice);
+  return { kind: 'hand', operation, tuples: [pick(ready, choice.d).id], claim };
+}
+
+function makeJobStep(model: StateModel, choice: Choice): Command {
+  const claimed = [...model.tuples.values()].filter(({ state }) => state === 'claimed');
+  if (claimed.length === 0) return makeJobClaim(model, choice);
+  const { id: tuple, revision, space } = pick(claimed, choice.a);
+  return {
+    kind: 'settle',
+    operation: undefined,
+    space,
+    claims: [{ tuple, revision, settlement: stepOf(choice) }],
+  };
 }
 
 function claimOptions(choice: Choice): ClaimOptions {
@@ -350,11 +406,31 @@ function partOf(model: StateModel, choice: Choice): Part {
       : [];
   const first = job && c % 2 === 0 ? job : chosen;
   const key = Number((first && keyIn(first.bytes)) ?? c % 4);
+  if (first && changes.length === 0 && d % 7 < 2) changes.push(cancelling(first.id));
   if (changes.length === 0 || b % 3 > 0) changes.push(changeOf(Math.floor(a / 4), key, first));
   if (b % 4 === 0) changes.push(changeOf(Math.floor(d / 5), (key + 1) % 4, undefined));
   const checks = c % 3 === 0 ? checksOf(model, space, choice) : undefined;
   const part = { space, changes: numbered(changes), checks };
   const effects = d % 23 === 0 ? [] : (planOf(model, part)?.effects ?? []);
+  return { ...part, locked: effects.flatMap(({ tuple }) => tuple ?? []) };
+}
+
+/** Changes one of three records, often together with its claim or a cancel. */
+function jobPartOf(model: StateModel, choice: Choice): Part {
+  const { a, b, c, d } = choice;
+  const [space, key] = [pick(testSpaces, 0), c % 3];
+  const job = [...model.tuples.values()].find(({ bytes }) => keyIn(bytes) === key);
+  const changes: TestChange[] = [];
+  if (job?.state === 'claimed' && d % 5 > 2)
+    changes.push(completing({ ...job, tuple: job.id }, d % 2 === 0 ? stepOf(choice) : undefined));
+  else if (job && d % 5 === 0) changes.push(cancelling(job.id));
+  if (job === undefined)
+    changes.push(
+      putting({ ...newTuple(a, key), leaseMs: b % 2 === 0 ? 1 + (b % 400) : undefined }),
+    );
+  else if (changes.length === 0 || b % 3 > 0) changes.push(changeOf(a, key, job));
+  const part = { space, changes: numbered(changes), checks: undefined };
+  const effects = planOf(model, part)?.effects ?? [];
   return { ...part, locked: effects.flatMap(({ tuple }) => tuple ?? []) };
 }
 
@@ -371,7 +447,12 @@ function changeOf(by: number, key: number, tuple: ModelTuple | undefined): TestC
     deleting(keyedTag, key),
   ];
   const template = templateOf(any, any, by % 4 === 0 ? 1 : any, any);
-  if (tuple) changes.push(incrementing(template, 2, (by % 3) * 1_000, tuple.id), taking(tuple.id));
+  if (tuple)
+    changes.push(
+      incrementing(template, 2, (by % 3) * 1_000, tuple.id),
+      updating(template, 2, by % 5, tuple.id),
+      taking(tuple.id),
+    );
   return pick(changes, by);
 }
 
@@ -391,8 +472,8 @@ function makeCancel(model: StateModel, choice: Choice): Command {
     operation: operation(choice),
     tuple,
     space: spaceOf(model, tuple, choice),
-    reason: choice.b % 2 === 0 ? 'enough' : undefined,
-    stop: choice.b % 4 === 1 ? `s${choice.d % 3}` : undefined,
+    reason: `r${choice.d % 3}`,
+    deletes: choice.b % 2 === 0,
   };
 }
 

@@ -1,6 +1,6 @@
 /**
- * The model's view of transactions: what their changes do, and what their intents lock. Only a claim and one other
- * change can name the same tuple.
+ * The model's view of transactions: what their changes do, and what their intents lock. Only a claim or a cancel, and
+ * then one other change, can name the same tuple.
  */
 
 import {
@@ -18,6 +18,8 @@ import type { ModelTuple, StateModel } from './testing-model.ts';
 
 /** The tag whose field 1 is a unique key. */
 export const keyedTag = 'k';
+/** The step with the tuple that a debounced run began with. */
+export const inputStep = 'tuplet/input';
 
 export interface ModelPlan {
   readonly space: SpaceId;
@@ -38,8 +40,21 @@ function matches(template: Template, bytes: Uint8Array | undefined): boolean {
   return bytes !== undefined && matchTuple(template, bytes, new FieldOffsets().scan(bytes));
 }
 
-export function isExpired({ state, leaseEndMs }: ModelTuple, nowMs: number): boolean {
-  return (leaseEndMs ?? Infinity) <= nowMs && state !== 'handed' && state !== 'claimed';
+export function hasSteps({ steps }: ModelTuple): boolean {
+  return steps.some(({ name }) => name !== inputStep);
+}
+
+export function mayNeedCleanup(tuple: ModelTuple): boolean {
+  return tuple.canEnd || hasSteps(tuple);
+}
+
+export function isCancellable({ ending, restart }: ModelTuple): boolean {
+  return ending === undefined || restart !== undefined;
+}
+
+export function isExpired(tuple: ModelTuple, nowMs: number): boolean {
+  const { state, leaseEndMs = Infinity } = tuple;
+  return leaseEndMs <= nowMs && state !== 'handed' && state !== 'claimed' && !mayNeedCleanup(tuple);
 }
 
 function isPresent(model: StateModel, tuple: ModelTuple | undefined): tuple is ModelTuple {
@@ -87,39 +102,53 @@ function addChange(model: StateModel, plan: ModelPlan, change: PartChange): bool
       : action.kind === 'delete'
         ? keyIn(action.key)
         : undefined;
-  const id = action.kind === 'claim' ? action.claim.tuple : target;
+  const id =
+    action.kind === 'claim' ? action.claim.tuple : action.kind === 'cancel' ? action.job : target;
   const tuple = key === undefined ? id && model.tuples.get(id) : withKey(model, plan.space, key);
   if (key !== undefined) plan.changedKeys.push(key);
+  if (
+    action.kind === 'cancel' &&
+    (tuple?.space !== plan.space || isExpired(tuple, model.timestampMs))
+  )
+    return true;
   if (tuple === undefined) {
     if ('tuple' in action)
       plan.effects.push({ kind: 'insert', tuple: undefined, contents: action.tuple });
     return id === undefined;
   }
   if (!isPresent(model, tuple) || tuple.space !== plan.space) return false;
-  const claim = plan.effects.find((effect) => effect.tuple === tuple.id);
-  const effect = effectOn(tuple, change, claim);
+  const earlier = plan.effects.find((effect) => effect.tuple === tuple.id);
+  const effect = effectOn(tuple, change, earlier, model.timestampMs);
   if (effect === undefined) return false;
-  if (claim !== undefined) Object.assign(claim, effect);
+  if (earlier !== undefined) Object.assign(earlier, effect);
   else plan.effects.push({ kind: 'none', tuple: tuple.id, contents: undefined, ...effect });
   return true;
 }
 
-/** `claim` is the effect of the same transaction on the claim of the tuple. */
+/** `earlier` is the effect of the same transaction on the job of the tuple. */
 function effectOn(
   tuple: ModelTuple,
   { action }: PartChange,
-  claim: Effect | undefined,
+  earlier: Effect | undefined,
+  nowMs: number,
 ): Partial<Effect> | undefined {
-  const isBusy = tuple.state === 'claimed' && claim === undefined;
+  const { state, ending, restart, leaseEndMs = Infinity } = tuple;
+  const isOwn = earlier?.completes || earlier?.step !== undefined;
+  const isBusy = state === 'claimed' && !isOwn;
   switch (action.kind) {
     case 'write':
-      return claim?.completes && !tuple.restart
-        ? { kind: 'rewrite', contents: action.tuple }
-        : undefined;
-    case 'put':
+      if (earlier?.cancels) return { kind: 'debounce', contents: action.tuple };
+      if (!earlier?.completes) return undefined;
+      // A debounced put wins over the result of the run.
+      return restart ? {} : { kind: 'rewrite', contents: action.tuple };
+    case 'put': {
       if (action.restarts)
         return { kind: 'debounce', contents: action.tuple, delayMsMax: action.delayMsMax };
-      return isBusy ? undefined : { kind: 'put', contents: action.tuple };
+      const isLeaving = ending !== undefined && !restart && state !== 'dead' && !isOwn;
+      return isBusy || isLeaving || earlier?.cancels
+        ? undefined
+        : { kind: 'put', contents: action.tuple };
+    }
     case 'delete':
       return isBusy ? undefined : { kind: 'remove' };
     case 'increment': {
@@ -129,8 +158,21 @@ function effectOn(
       const bytes = encodeTuple(fields.with(action.field, sum));
       return { kind: 'increment', contents: { slot: tuple.slot, bytes, leaseMs: undefined } };
     }
-    case 'take':
-      return tuple.state === 'ready' && !tuple.stop ? { kind: 'remove', isTaken: true } : undefined;
+    case 'update': {
+      if (isBusy || !matches(action.template, tuple.bytes)) return undefined;
+      const fields = [...decodeTuple(tuple.bytes)];
+      for (const { field, value } of action.fields) fields[field] = decodeValue(value);
+      return {
+        kind: 'put',
+        contents: { slot: tuple.slot, bytes: encodeTuple(fields), leaseMs: undefined },
+      };
+    }
+    case 'cancel':
+      return isCancellable(tuple) && !earlier?.completes ? { cancels: action.reason } : undefined;
+    case 'take': {
+      const isFree = state === 'ready' && !ending && !hasSteps(tuple) && leaseEndMs > nowMs;
+      return isFree ? { kind: 'remove', isTaken: true } : undefined;
+    }
     case 'claim':
       return effectOnClaim(tuple, action);
     default:
@@ -139,10 +181,10 @@ function effectOn(
 }
 
 function effectOnClaim(
-  { state, revision, stop, steps }: ModelTuple,
+  { state, revision, ending, steps }: ModelTuple,
   { claim, step }: ClaimAction,
 ): Partial<Effect> | undefined {
-  if (state !== 'claimed' || revision !== claim.revision || stop?.isEnding === false)
+  if (state !== 'claimed' || revision !== claim.revision || ending?.hasBegun === false)
     return undefined;
   if (step === undefined) return { completes: true };
   return steps.some(({ name }) => name === step.name) ? undefined : { step };

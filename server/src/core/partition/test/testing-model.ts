@@ -60,7 +60,17 @@ import type {
 } from '../../../schema/gen/results.ts';
 import type { SpaceEvent } from '../events/event-codec.ts';
 import type { OperationOutcome, Outcome } from '../outcome.ts';
-import { isBlocked, isExpired, isProtected, type ModelPlan, planOf } from './testing-model-plan.ts';
+import {
+  hasSteps,
+  inputStep,
+  isBlocked,
+  isCancellable,
+  isExpired,
+  isProtected,
+  type ModelPlan,
+  mayNeedCleanup,
+  planOf,
+} from './testing-model-plan.ts';
 
 export interface ModelTuple {
   id: TupleId;
@@ -86,8 +96,9 @@ export interface ModelTuple {
   crashes: number;
   reasons: string[];
   failedAtMs?: TimestampMs | undefined;
+  /** Includes `inputStep`. */
   steps: readonly Step[];
-  stop: { cause: EndingCause; reason: string; isEnding: boolean } | undefined;
+  ending: { cause: EndingCause; reason: string; hasBegun: boolean } | undefined;
   /** Whether the worker of its last claim can end it. */
   canEnd: boolean;
   /** Set if it starts over when this run has ended. */
@@ -113,7 +124,6 @@ export interface ModelLimits {
   readonly batchTuplesMax: number;
 }
 
-const replaced = 'a newer tuple has replaced it';
 /** How much later a lease or a claim ends under an intent, in ms. */
 const graceMs = 50;
 
@@ -221,11 +231,13 @@ export class StateModel {
   /** The tuple for the client that takes it. */
   #handed(id: TupleId): StoredTuple {
     const tuple = this.tuples.get(id) as ModelTuple;
-    const { claim, dueMs, failures, reasons, failedAtMs, crashes, steps } = tuple;
-    // A take that is repeated is not told of a stop that came after its claim.
-    const stop = tuple.stop?.isEnding ? tuple.stop : undefined;
-    const hasSteps = tuple.deliveries > 0 && steps.length > 0;
-    if (failures === undefined && !hasSteps && stop === undefined) return this.stored(id);
+    const { claim, dueMs, failures, reasons, failedAtMs, crashes } = tuple;
+    // A take that is repeated is not told of a cancel that came after its claim.
+    const ending = tuple.ending?.hasBegun ? tuple.ending : undefined;
+    const input = inputOf(tuple);
+    const steps = tuple.steps.filter(({ name }) => name !== inputStep);
+    const isResumed = tuple.deliveries > 0 && steps.length > 0;
+    if (!isResumed && (failures ?? ending ?? input) === undefined) return this.stored(id);
     const job = {
       session: claim?.session || undefined,
       claimedAtMs: claim?.atMs,
@@ -233,12 +245,12 @@ export class StateModel {
       reasons,
       crashes: crashes || undefined,
       steps,
-      ...(stop && { endingReason: stop.reason, cause: stop.cause }),
+      ...(ending && { endingReason: ending.reason, cause: ending.cause }),
       ...(tuple.canEnd && { canEnd: true }),
       ...(tuple.restart && { isReplaced: true }),
       ...(failedAtMs !== undefined && { failedAtMs }),
     };
-    return { ...this.stored(id), job };
+    return { ...this.stored(id), job, bytes: input ?? tuple.bytes };
   }
 
   admit(operation: SessionOperation): 'ok' | Rejection {
@@ -402,10 +414,24 @@ export class StateModel {
     this.#event('ready', tuple.id);
   }
 
-  #stop(tuple: ModelTuple, reason: string, cause: EndingCause = 'stopped'): void {
-    if (tuple.stop !== undefined) return;
-    tuple.stop = { cause, reason, isEnding: false };
+  /** Makes a job ending. A run that was to follow does not start. */
+  #interrupt(tuple: ModelTuple, cause: EndingCause, reason: string): void {
+    tuple.restart = undefined;
+    if (tuple.ending !== undefined) return;
+    tuple.ending = { cause, reason, hasBegun: false };
     if (tuple.state === 'delayed') this.#becomeReady(tuple);
+  }
+
+  #cancelJob(tuple: ModelTuple, reason: string): void {
+    this.#interrupt(tuple, 'cancelled', reason);
+    if (tuple.state === 'dead' && hasNothingToUndo(tuple)) this.#endJob(tuple);
+  }
+
+  /** Semantics 5.22. */
+  #noticeLease(tuple: ModelTuple): void {
+    if (!this.#over(tuple) || !mayNeedCleanup(tuple)) return;
+    tuple.leaseEndMs = undefined;
+    this.#interrupt(tuple, 'expired', 'the lease of the job has ended');
   }
 
   #settle(command: SettleCommand): Outcome {
@@ -415,10 +441,10 @@ export class StateModel {
     const lost: number[] = [];
     const stopped: number[] = [];
     for (const [position, claimed] of command.claims.entries()) {
-      const { state, revision, space, stop } = this.tuples.get(claimed.tuple) ?? {};
+      const { state, revision, space, ending } = this.tuples.get(claimed.tuple) ?? {};
       const isOpen =
         state === 'claimed' && revision === claimed.revision && space === command.space;
-      if (isOpen && stop?.isEnding === false) stopped.push(position);
+      if (isOpen && ending?.hasBegun === false) stopped.push(position);
       if (!this.#settleOne(command.space, claimed)) lost.push(position);
     }
     return this.#finish(command.operation, { kind: 'settled', lost, stopped });
@@ -431,7 +457,8 @@ export class StateModel {
     const hasFailed =
       isCurrent &&
       (tuple.state === 'dead' || (tuple.state === 'delayed' && tuple.failures !== undefined));
-    const revives = hasFailed && !this.#over(tuple) && settlement.kind === 'release';
+    const revives =
+      hasFailed && !isExpired(tuple, this.timestampMs) && settlement.kind === 'release';
     if (revives) {
       this.#forgetFailures(tuple, this.timestampMs + settlement.retryMs);
       this.#event('returned', tuple.id);
@@ -494,7 +521,7 @@ export class StateModel {
     const max = isCrash ? (crashesMax ?? (failuresMax < 2 ? failuresMax : 30)) : failuresMax;
     const count = isCrash ? tuple.crashes : tuple.failures - tuple.crashes;
     // Ending a job can fail far more often than these short histories do.
-    const isBeingEnded = tuple.canEnd && tuple.stop?.isEnding === true;
+    const isBeingEnded = tuple.canEnd && tuple.ending?.hasBegun === true;
     const isOver = isFinal || (max > 0 && count >= max && !isBeingEnded);
     if (isOver && (isBeingEnded || !tuple.canEnd)) {
       Object.assign(tuple, { claim: undefined, dueMs: Infinity });
@@ -503,7 +530,7 @@ export class StateModel {
       this.#event('dead', tuple.id, { reason });
       return;
     }
-    if (isOver) this.#stop(tuple, reason, 'failed');
+    if (isOver) tuple.ending ??= { cause: 'failed', reason, hasBegun: false };
     this.#retry(tuple, retryMs, 'failed', reason);
   }
 
@@ -514,7 +541,7 @@ export class StateModel {
   }
 
   #retry(tuple: ModelTuple, pauseMs: number, kind: SpaceEvent['kind'], reason?: string): void {
-    const retryMs = tuple.stop?.isEnding === false ? 0 : pauseMs;
+    const retryMs = tuple.ending?.hasBegun === false ? 0 : pauseMs;
     Object.assign(tuple, { claim: undefined });
     tuple.revision = this.index;
     tuple.dueMs = retryMs > 0 ? this.timestampMs + retryMs : Infinity;
@@ -524,12 +551,10 @@ export class StateModel {
 
   /** Returns true if the tuple is removed or starts over, instead of returning. */
   #endsRun(tuple: ModelTuple): boolean {
-    if (!this.dropped.has(tuple.space) && !this.#over(tuple)) {
-      if (tuple.restart && !mustBeEnded(tuple)) return this.#restart(tuple);
-      if (tuple.restart) this.#stop(tuple, replaced);
-      return false;
-    }
-    this.#event(this.#over(tuple) ? 'expired' : 'cancelled', tuple.id);
+    this.#noticeLease(tuple);
+    if (!this.dropped.has(tuple.space) && !this.#over(tuple))
+      return tuple.restart !== undefined && !mustFinish(tuple) && this.#restart(tuple);
+    this.#event(this.#over(tuple) ? 'expired' : 'deleted', tuple.id);
     this.tuples.delete(tuple.id);
     return true;
   }
@@ -539,16 +564,21 @@ export class StateModel {
     if (early !== undefined) return early;
     if (command.tuples.some((id) => !this.#visible(id) || isProtected(this, id)))
       return { kind: 'miss' };
-    const stopped = command.tuples
-      .flatMap((id) => this.tuples.get(id) ?? [])
-      .filter(({ stop }) => stop);
-    if (stopped.length > 0 && !command.claim?.canEnd) {
-      for (const each of stopped.filter(({ canEnd }) => !canEnd))
-        this.#fail(each, { reason: each.stop?.reason ?? '', isFinal: true });
-      return { kind: 'miss' };
-    }
+    const admitted = command.tuples.map((id) => this.#admits(id, command.claim));
+    if (admitted.includes(false)) return { kind: 'miss' };
     const result = this.#handTo(command.operation, [...command.tuples], command.claim);
     return { kind: 'result', result };
+  }
+
+  /** Semantics 5.22 and 5.27: whether a take can have a ready tuple. It ends a job that no worker will end. */
+  #admits(id: TupleId, options: ClaimOptions | undefined): boolean {
+    const tuple = this.tuples.get(id) as ModelTuple;
+    this.#noticeLease(tuple);
+    if (options === undefined && hasSteps(tuple)) return false;
+    if (tuple.ending === undefined || options?.canEnd) return true;
+    if (hasNothingToUndo(tuple)) this.#endJob(tuple);
+    else if (!tuple.canEnd) this.#fail(tuple, { reason: tuple.ending.reason, isFinal: true });
+    return false;
   }
 
   #receipt(command: ReceiptCommand): Outcome {
@@ -600,7 +630,8 @@ export class StateModel {
     const action = changes.length === 1 ? changes[0]?.action : undefined;
     if (action?.kind === 'delete') return { found: id !== undefined };
     if (action === undefined || id === undefined) return {};
-    if (action.kind !== 'increment') return 'tuple' in action ? { written: this.#written(id) } : {};
+    if ('tuple' in action || action.kind === 'update') return { written: this.#written(id) };
+    if (action.kind !== 'increment') return {};
     return { sum: encodeValue(decodeTuple(this.stored(id).bytes)[action.field] ?? null) };
   }
 
@@ -651,25 +682,37 @@ export class StateModel {
   }
 
   #carryOut(space: SpaceId, effect: Effect): TupleId {
-    const { kind, contents, step, completes } = effect;
+    const { kind, contents, step, completes, cancels } = effect;
     const tuple =
       this.tuples.get(effect.tuple as TupleId) ?? this.#add(space, contents as NewTuple);
     if (step) tuple.steps = [...tuple.steps, step];
     if (completes || kind === 'remove') this.#forgetTake(tuple);
     if (kind === 'insert' && this.timestampMs - tuple.writtenAtMs < 30_000)
       tuple.writtenAtMs = this.timestampMs;
+    if (contents && cancels) this.#interrupt(tuple, 'cancelled', cancels);
     if (contents && kind === 'insert') this.#reveal(tuple, contents);
     else if (contents) this.#replace(tuple, effect, contents);
-    else if (completes && tuple.restart && kind !== 'remove') this.#restart(tuple);
-    else if (completes || kind === 'remove') this.#remove(tuple, effect);
+    else if (kind === 'remove') this.#remove(tuple, effect);
+    else if (completes) this.#endJob(tuple);
+    else if (cancels) this.#cancelJob(tuple, cancels);
     return tuple.id;
   }
 
-  #remove({ id, stop }: ModelTuple, { completes, isTaken }: Effect): void {
-    const outcome = stop?.cause === 'stopped' ? 'stopped' : 'failed';
-    if (!completes) this.#event(isTaken ? 'taken' : 'cancelled', id);
-    else if (stop === undefined) this.#event('completed', id);
-    else this.#event('cancelled', id, { outcome });
+  #remove(tuple: ModelTuple, { completes, isTaken }: Effect): void {
+    tuple.restart = undefined;
+    if (completes) this.#endJob(tuple);
+    else this.#leave(tuple, isTaken ? 'taken' : 'deleted');
+  }
+
+  #endJob(tuple: ModelTuple): void {
+    const cause = tuple.ending?.cause ?? 'completed';
+    if (tuple.restart) this.#restart(tuple);
+    else if (cause === 'completed' || cause === 'expired') this.#leave(tuple, cause);
+    else this.#leave(tuple, 'cancelled', { outcome: cause === 'cancelled' ? cause : 'failed' });
+  }
+
+  #leave({ id }: ModelTuple, kind: SpaceEvent['kind'], details?: Partial<SpaceEvent>): void {
+    this.#event(kind, id, details);
     this.tuples.delete(id);
   }
 
@@ -677,28 +720,36 @@ export class StateModel {
     const old = { revision: tuple.revision, bytes: tuple.bytes };
     const dueMs = this.timestampMs + (contents.delayMs ?? 0);
     tuple.bytes = contents.bytes;
-    if (kind !== 'increment') tuple.leaseEndMs = this.#leaseEnd(contents.leaseMs);
+    if (kind === 'debounce' || kind === 'rewrite' || contents.leaseMs !== undefined)
+      tuple.leaseEndMs = this.#leaseEnd(contents.leaseMs);
     if (tuple.state !== 'claimed') tuple.revision = this.index;
-    if (completes) this.#startOver(tuple, dueMs);
-    else if (kind === 'debounce') this.#debounce(tuple, dueMs, delayMsMax);
-    else if (kind === 'put' && tuple.state !== 'claimed') {
-      if (tuple.stop) this.#debounce(tuple, dueMs, undefined);
-      else if (tuple.steps.length === 0) this.#startOver(tuple, dueMs);
-      else this.#forgetFailures(tuple, dueMs);
-    }
+    if (completes)
+      this.#startOver(tuple, kind === 'debounce' ? dueMs : (tuple.restart?.dueMs ?? dueMs));
+    else if (kind === 'debounce') this.#debounce(tuple, old.bytes, dueMs, delayMsMax);
     this.#event('replaced', tuple.id, { old });
   }
 
-  #debounce(tuple: ModelTuple, wantedMs: number, delayMsMax: number | undefined): void {
+  #debounce(
+    tuple: ModelTuple,
+    old: Uint8Array,
+    wantedMs: number,
+    delayMsMax: number | undefined,
+  ): void {
     const isClaimed = tuple.state === 'claimed';
-    const isNew = !isClaimed && tuple.deliveries === 0 && !tuple.stop;
+    const isNew = !isClaimed && tuple.deliveries === 0 && !tuple.ending;
     const firstMs = tuple.restart?.sinceMs ?? (isNew ? tuple.writtenAtMs : this.timestampMs);
     const sinceMs = delayMsMax === undefined ? this.timestampMs : firstMs;
     const dueMs = Math.min(wantedMs, sinceMs + (delayMsMax ?? Infinity));
+    if (!isClaimed && !mustFinish(tuple)) {
+      this.#startOver(tuple, dueMs, sinceMs);
+      return;
+    }
     tuple.restart = { sinceMs, dueMs };
-    if (isClaimed) return;
-    if (mustBeEnded(tuple)) this.#stop(tuple, replaced);
-    else this.#startOver(tuple, dueMs, sinceMs);
+    if (inputOf(tuple) === undefined)
+      tuple.steps = [
+        ...tuple.steps,
+        { kind: 'step', name: inputStep, result: undefined, tuples: [old] },
+      ];
     if (tuple.state === 'dead') this.#forgetFailures(tuple, 0);
   }
 
@@ -724,21 +775,13 @@ export class StateModel {
     const early = this.#begin(command.operation, this.#ownOf(command.space, [command]));
     if (early !== undefined) return early;
     const tuple = this.tuples.get(command.tuple);
-    const exists =
-      tuple?.space === command.space && (tuple.state === 'claimed' || !this.#over(tuple));
-    if (command.stop !== undefined) {
-      const found = exists;
-      if (found) tuple.restart = undefined;
-      if (found) this.#stop(tuple, command.stop);
-      return this.#finish(command.operation, { kind: 'cancelled', found });
-    }
-    const isHeld =
-      tuple?.state === 'handed' || (tuple?.state === 'claimed' && command.reason === undefined);
-    const found = exists && !isHeld;
-    if (found) {
+    const exists = tuple?.space === command.space && !isExpired(tuple, this.timestampMs);
+    const found = exists && tuple.state !== 'handed' && (command.deletes || isCancellable(tuple));
+    // A tuple that was handed over is cancelled in case it returns.
+    if (exists && !command.deletes && isCancellable(tuple)) this.#cancelJob(tuple, command.reason);
+    else if (found) {
       this.#forgetTake(tuple);
-      this.#event('cancelled', command.tuple);
-      this.tuples.delete(command.tuple);
+      this.#leave(tuple, 'deleted');
     }
     return this.#finish(command.operation, { kind: 'cancelled', found });
   }
@@ -769,10 +812,9 @@ export class StateModel {
         this.#forgetTake(tuple);
         if (tuple.claim?.loss) this.#endLostClaim(tuple, tuple.claim.loss);
         else this.#fail(tuple, { reason: 'the claim has timed out', isCrash: true });
-      } else if (this.#over(tuple)) {
-        this.#event('expired', id);
-        this.tuples.delete(id);
-      } else if (tuple.state === 'delayed' && isDue) this.#becomeReady(tuple);
+      } else if (isExpired(tuple, this.timestampMs)) this.#leave(tuple, 'expired');
+      else if (this.#over(tuple)) this.#noticeLease(tuple);
+      else if (tuple.state === 'delayed' && isDue) this.#becomeReady(tuple);
     }
     return { kind: 'done' };
   }
@@ -830,7 +872,7 @@ export class StateModel {
     });
     for (const id of [...ready, ...others].slice(0, this.limits.batchTuplesMax)) {
       this.#forgetTake(this.tuples.get(id) as ModelTuple);
-      this.#event('cancelled', id);
+      this.#event('deleted', id);
       this.tuples.delete(id);
     }
     const isEmpty = this.listed(command.space).every(
@@ -932,7 +974,7 @@ export class StateModel {
       const { session, sequence } = operation;
       tuple.state = 'claimed';
       tuple.canEnd = options.canEnd === true;
-      if (tuple.stop !== undefined) tuple.stop.isEnding = true;
+      if (tuple.ending !== undefined) tuple.ending.hasBegun = true;
       tuple.revision = this.index;
       tuple.claim = { session, sequence, options, atMs: this.timestampMs };
       tuple.dueMs =
@@ -966,7 +1008,7 @@ export class StateModel {
 
   #visible(id: TupleId): boolean {
     const tuple = this.tuples.get(id);
-    return tuple !== undefined && tuple.state === 'ready' && !this.#over(tuple);
+    return tuple !== undefined && tuple.state === 'ready' && !isExpired(tuple, this.timestampMs);
   }
 
   #leaseEnd(leaseMs: number | undefined): TimestampMs | undefined {
@@ -999,7 +1041,7 @@ export class StateModel {
 function newJob() {
   const failed = { failures: undefined, crashes: 0, reasons: [] };
   const claimed = { deliveries: 0, claim: undefined, canEnd: false };
-  return { ...failed, ...claimed, steps: [], stop: undefined, restart: undefined };
+  return { ...failed, ...claimed, steps: [], ending: undefined, restart: undefined };
 }
 
 function keyOf({ space, requestId, user }: RequestOperation): string {
@@ -1011,7 +1053,16 @@ function close({ closed, operations }: ModelSession, sequence: number): void {
   operations.delete(sequence);
 }
 
-/** Whether a worker must undo the steps of a job before it is removed. */
-function mustBeEnded({ canEnd, steps, stop }: ModelTuple): boolean {
-  return canEnd && (steps.length > 0 || stop !== undefined);
+/** The tuple that a run began with, if a debounced put has changed it since. */
+function inputOf({ steps }: ModelTuple): Uint8Array | undefined {
+  return steps.find(({ name }) => name === inputStep)?.tuples?.[0];
+}
+
+/** Whether a run must reach its end before its job starts over. */
+function mustFinish(tuple: ModelTuple): boolean {
+  return tuple.ending !== undefined || hasSteps(tuple);
+}
+
+function hasNothingToUndo(tuple: ModelTuple): boolean {
+  return tuple.ending?.cause === 'cancelled' && !mayNeedCleanup(tuple);
 }

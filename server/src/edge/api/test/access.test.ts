@@ -75,10 +75,14 @@ const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
   ],
   [['take'], { kind: 'take', value: { space, template: template('none'), limit: 1, wait: now } }],
   [['take'], { kind: 'cancel', value: { space, tupleId: claim.tupleId } }],
-  [['take'], { kind: 'cancel', value: { space, tupleId: claim.tupleId, stop: {} } }],
+  [['take'], { kind: 'cancel', value: { space, tupleId: claim.tupleId, delete: true } }],
   [
     ['take'],
     { kind: 'changeJobs', value: { space, template: job, change: { kind: 'cancel', value: {} } } },
+  ],
+  [
+    ['take'],
+    { kind: 'changeJobs', value: { space, template: job, change: { kind: 'delete', value: {} } } },
   ],
   [['take', 'write'], { kind: 'renew', value: { space, tupleId: claim.tupleId } }],
   ['any', commit()],

@@ -132,6 +132,14 @@ function probesOf(space: string, guesses: Guesses): Omit<Probes, 'exchange'> {
         committing(space, { kind: 'saveStep', value: { claim, step: { name: 'mine' } } }),
       ),
       committing(space, adding(template('account', 'known', any), 2)),
+      committing(space, {
+        kind: 'update',
+        value: {
+          template: template('account', 'known', any),
+          fields: [{ fieldIndex: 2, value: encodeValue(1) }],
+        },
+      }),
+      ...ids.map(({ tupleId }) => committing(space, { kind: 'cancel', value: { tupleId } })),
       committing(space, { kind: 'put', value: known }),
       committing(space, { kind: 'delete', value: { tag: account, key: encodeValue('known') } }),
     ],
@@ -147,7 +155,7 @@ function probesOf(space: string, guesses: Guesses): Omit<Probes, 'exchange'> {
       quit: true,
     })),
     renew: ids.map((id) => ({ ...id, lease: { seconds: 600 } })),
-    cancel: ids.flatMap((id) => [{ ...id, stop: {} }, id, { ...id, force: {} }]),
+    cancel: ids.flatMap((id) => [id, { ...id, delete: true }]),
     acknowledge: sessions.flatMap((sessionId) => [
       {
         sessionId,
@@ -158,7 +166,7 @@ function probesOf(space: string, guesses: Guesses): Omit<Probes, 'exchange'> {
       { sessionId, lowWatermark: 100 },
     ]),
     closeSession: sessions.map((sessionId) => ({ sessionId })),
-    changeJobs: (['retry', 'stop', 'cancel'] as const).map((kind) => ({
+    changeJobs: (['retry', 'cancel', 'delete'] as const).map((kind) => ({
       ...{ space, template: everything },
       change: { kind, value: {} },
     })),

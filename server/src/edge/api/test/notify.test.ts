@@ -45,14 +45,14 @@ test('notify streams what happens to matching tuples [8.1]', async (t) => {
     space,
     items: [{ tuple: tuple('job', 2) }],
   });
-  await client.call(methods.cancel, { space, tupleId: written.tupleIds[0] });
+  await client.call(methods.cancel, { space, tupleId: written.tupleIds[0], delete: true });
   const lease = { seconds: 1, nanos: 0 };
   await client.call(methods.write, { space, items: [{ tuple: tuple('job', 3), lease }] });
   await client.call(methods.take, { space, template: template('job', 1), wait: ifExists });
   await node.advance(1_500);
   await stream.until(() => stream.events.length >= 6);
-  const { WRITTEN, CANCELLED, TAKEN, EXPIRED } = EventKind;
-  t.deepEqual(kindsOf(stream), [WRITTEN, WRITTEN, CANCELLED, WRITTEN, TAKEN, EXPIRED]);
+  const { WRITTEN, DELETED, TAKEN, EXPIRED } = EventKind;
+  t.deepEqual(kindsOf(stream), [WRITTEN, WRITTEN, DELETED, WRITTEN, TAKEN, EXPIRED]);
   t.true(stream.events.every(({ last }) => last));
   stream.stream.cancel();
 });

@@ -2,11 +2,13 @@
  * A disk fills up, is drained, and accepts writes again. All sizes are a hundredth of the real
  * ones.
  */
+
 import { doneBytesDefault } from '@tuplet/proto';
 import test from 'ava';
 import { defaultSpace, HostWorld, type TestRouter } from '../../../../sim/host-world.ts';
 import { Prng } from '../../../../test/prng.ts';
 import type { PartitionId, SpaceId, TupleId } from '../../../base/ids.ts';
+import { deletion } from '../../../core/partition/test/testing-changes.ts';
 import type { SpaceQuotas } from '../../../schema/gen/map.ts';
 import type { HostOptions } from '../../host/host-options.ts';
 
@@ -58,9 +60,7 @@ async function drain(world: HostWorld, router: TestRouter, kept: readonly Kept[]
   for (let from = 0; from < kept.length; from += atOnce) {
     const calls = kept
       .slice(from, from + atOnce)
-      .map(({ partition, tuple }) =>
-        router.mutate(partition, { kind: 'cancel', space: defaultSpace, tuple }),
-      );
+      .map(({ partition, tuple }) => router.mutate(partition, deletion(tuple)));
     for (const call of calls) await world.answer(router, call);
   }
 }
@@ -122,7 +122,7 @@ test('a history loses its oldest jobs if it keeps the disk full, but not while t
     return result?.kind === 'written' ? result.tuples[0]?.id : undefined;
   };
   const finish = (tuple: TupleId): Promise<unknown> =>
-    world.answer(router, router.mutate(partition, { kind: 'cancel', space, tuple }));
+    world.answer(router, router.mutate(partition, deletion(tuple, space)));
   const history = () => host.stateOfPartition(partition)?.finished.spaces.get(space);
   const tuples: TupleId[] = [];
   for (let tuple = await write(); tuple !== undefined; tuple = await write()) tuples.push(tuple);

@@ -6,6 +6,7 @@ import { defaultSpace } from '../../../../sim/host-world.ts';
 import { present } from '../../../base/assert.ts';
 import type { PartitionId } from '../../../base/ids.ts';
 import { Lineage } from '../../../core/cluster/lineage.ts';
+import { deletion } from '../../../core/partition/test/testing-changes.ts';
 import type { Growth } from '../../../core/partition-leader/context/growth.ts';
 import type { MapOutcome } from '../../../schema/gen/coordination.ts';
 import type { SpaceQuotas, Split } from '../../../schema/gen/map.ts';
@@ -61,7 +62,7 @@ test('the tuples on all nodes count, and none count twice when leaders change [1
   await cluster.run(1_100);
   t.is(await write(cluster, p3, 1), 0);
   const tuple = present(first.result.tuples[0], 'one tuple was written').id;
-  await cluster.answer(router, router.mutate(p1, { kind: 'cancel', space: defaultSpace, tuple }));
+  await cluster.answer(router, router.mutate(p1, deletion(tuple)));
   await cluster.run(1_100);
   cluster.host(cluster.node(1)).handOver(p1, 3);
   await cluster.leaderOf(p1, [cluster.node(3)]);

@@ -10,7 +10,7 @@ import type { PartitionId, Sequence, SpaceId, TupleId } from '../../../base/ids.
 import { idleTimestampMs } from '../../../base/limits.ts';
 import { plainDefinition } from '../../../core/partition/grid/definition.ts';
 import { jobTestOf, withoutMatches } from '../../../core/partition/jobs/history/block-search.ts';
-import { numbered, putting } from '../../../core/partition/test/testing-changes.ts';
+import { deletion, numbered, putting } from '../../../core/partition/test/testing-changes.ts';
 import type { HostOptions } from '../../host/host-options.ts';
 
 const p1 = 1 as PartitionId;
@@ -47,7 +47,7 @@ async function started(more: Partial<HostOptions> = {}) {
     return present(answer.result.tuples[0], 'one tuple is written').id;
   };
   const cancel = (tuple: TupleId, space = defaultSpace) =>
-    world.answer(router, router.mutate(p1, { kind: 'cancel', space, tuple }));
+    world.answer(router, router.mutate(p1, deletion(tuple, space)));
   return { world, host, router, write, cancel };
 }
 

@@ -43,7 +43,7 @@ async function replicaOf(jobs: number, spilled: number) {
     const tuples = [{ slot: 0 as Slot, bytes: encodeTuple(['job', job]), leaseMs: undefined }];
     const others = { operation: undefined, handOvers: [] };
     driver.do({ kind: 'write', space: home, tuples, ...others });
-    driver.cancel(idIn(1 as PartitionId, job) as TupleId);
+    driver.delete(idIn(1 as PartitionId, job) as TupleId);
     const append: FileWriter['append'] = (records) => writer.append(records);
     if (job <= spilled) await spillBlocks(historyIn(state), append, async () => true);
   }

@@ -1,9 +1,11 @@
 /** Large tuples in files, on simulated disks. */
+
 import { decodeValue, FieldOffsets, fieldPaths, matching } from '@tuplet/proto';
 import test from 'ava';
 import { HostCluster } from '../../../../sim/host-cluster.ts';
 import { defaultSpace, HostWorld, operationOf } from '../../../../sim/host-world.ts';
 import type { ClusterNode } from '../../../../sim/partition/cluster-node.ts';
+import { deletion } from '../../../core/partition/test/testing-changes.ts';
 import {
   backlog,
   filesOn,
@@ -114,7 +116,7 @@ test('a power cut at any change of a file loses no tuple [4.1]', async (t) => {
     // The rest is copied, two snapshots are written, and the old files are removed.
     await remove(world, router, ids.slice(0, 1));
     const tuples = ids.filter((_, at) => at % 4 > 0);
-    for (const tuple of tuples) router.mutate(p1, { kind: 'cancel', space: defaultSpace, tuple });
+    for (const tuple of tuples) router.mutate(p1, deletion(tuple));
     const endMs = world.nowMs + 4_000;
     while (calls < cutAt && world.nowMs < endMs) await world.time.step();
     isCut = calls >= cutAt;

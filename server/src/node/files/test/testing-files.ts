@@ -1,9 +1,11 @@
 /** Shared by the tests of large tuples in files. Sizes are about a thousandth of the real ones. */
+
 import { decodeTuple, type Value } from '@tuplet/proto';
 import type { SimDisk } from '../../../../sim/disk.ts';
 import { defaultSpace, HostWorld, type TestRouter } from '../../../../sim/host-world.ts';
 import { Prng } from '../../../../test/prng.ts';
 import type { CallId, PartitionId, TupleId } from '../../../base/ids.ts';
+import { deletion } from '../../../core/partition/test/testing-changes.ts';
 import type { FromLeader } from '../../../schema/gen/coordination.ts';
 import type { HostOptions } from '../../host/host-options.ts';
 import type { PartitionHost } from '../../host/partition-host.ts';
@@ -52,8 +54,7 @@ export async function remove(
   router: TestRouter,
   ids: readonly TupleId[],
 ): Promise<void> {
-  for (const tuple of ids)
-    await world.answer(router, router.mutate(p1, { kind: 'cancel', space: defaultSpace, tuple }));
+  for (const tuple of ids) await world.answer(router, router.mutate(p1, deletion(tuple)));
 }
 
 /** The numbers of the jobs, oldest first. Throws if one has a wrong content. */

@@ -307,6 +307,13 @@ function partChange(prng: Prng): PartChange {
     { kind: 'put', tuple: newTuple(prng), restarts: flag(prng), delayMsMax: maybe(prng, duration) },
     { kind: 'delete', key: key(prng) },
     { kind: 'increment', template: template(prng), field: prng.below(64), delta },
+    {
+      kind: 'update',
+      template: template(prng),
+      fields: [{ field: 1 + prng.below(63), value: delta }],
+      tupleBytesMax: prng.below(2 ** 20),
+    },
+    { kind: 'cancel', job: wide<TupleId>(prng), reason: `x${shortWord(prng)}` },
     { kind: 'take', read: readId(prng) },
     { kind: 'claim', claim: claimKey(prng), holders: prng.below(3) },
   ]);
@@ -343,7 +350,8 @@ export const changes: Makers<Change> = {
     kind: 'cancel',
     space: space(prng),
     tuple: wide<TupleId>(prng),
-    reason: maybe(prng, (inner) => `x${shortWord(inner)}`),
+    reason: `x${shortWord(prng)}`,
+    deletes: flag(prng),
   }),
   settle: (prng) => ({
     kind: 'settle',

@@ -29,7 +29,14 @@ test('a cancel by id is in doubt if one partition has no leader and the other do
     const bench = splitBench();
     bench.lead(leaderless, undefined);
     const tuple = idIn(parent, 1) as TupleId;
-    const { answers } = bench.call({ kind: 'cancel', space: jobs, operation: undefined, tuple });
+    const { answers } = bench.call({
+      kind: 'cancel',
+      space: jobs,
+      operation: undefined,
+      tuple,
+      reason: 'no',
+      deletes: true,
+    });
     bench.clock.advance(30_000);
     t.like(answers[0], { reason: 'OUTCOME_UNKNOWN' });
   }

@@ -341,7 +341,7 @@ test('a result of another kind is reported as a reused identity', (t) => {
   for (const [request, result] of [
     [write({ operation: operation() }), cancelled],
     [{ ...byId, kind: 'renew', leaseMs: 1_000 }, cancelled],
-    [{ ...byId, kind: 'cancel' }, renewed],
+    [{ ...byId, kind: 'cancel', reason: 'no', deletes: true }, renewed],
   ] as const) {
     const bench = new RouterBench();
     const { answers } = bench.call(request);
@@ -705,7 +705,7 @@ test('a session id without a valid partition is rejected without asking any lead
       write({ operation: stray }),
       takeOf(stray, template('job', any)),
       takeOf(stray, template(any, 1)),
-      { kind: 'cancel', space: jobs, operation: stray, tuple },
+      { kind: 'cancel', space: jobs, operation: stray, tuple, reason: 'no', deletes: true },
       { kind: 'acknowledge', session, lowWatermark: 1 as Sequence, receipts: [], returned: [] },
       { kind: 'keep-session', session },
       { kind: 'close-session', session },

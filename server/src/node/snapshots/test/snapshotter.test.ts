@@ -1,11 +1,13 @@
 /**
  * Which groups write a snapshot to free log segments, and which do not because it would not help.
  */
+
 import test from 'ava';
-import { defaultSpace, HostWorld } from '../../../../sim/host-world.ts';
+import { HostWorld } from '../../../../sim/host-world.ts';
 import { HandClock } from '../../../../test/router/bench.ts';
 import { DiskError } from '../../../base/environment.ts';
 import type { PartitionId } from '../../../base/ids.ts';
+import { deletion } from '../../../core/partition/test/testing-changes.ts';
 import { configurationOf } from '../../../core/raft/configuration.ts';
 import { Entry, EntryKind, Message, MessageKind, noBytes } from '../../../core/raft/message.ts';
 import { LevelTooLow } from '../../../schema/levels.ts';
@@ -183,7 +185,7 @@ test('a snapshot in progress is abandoned when most of its tuples have been take
     const answer = await world.answer(router, call);
     if (answer.kind !== 'result' || answer.result.kind !== 'written') continue;
     for (const { id: tuple } of answer.result.tuples)
-      removals.push(router.mutate(partition, { kind: 'cancel', space: defaultSpace, tuple }));
+      removals.push(router.mutate(partition, deletion(tuple)));
   }
   t.is(removals.length, 100);
   await world.time.run(5_000);

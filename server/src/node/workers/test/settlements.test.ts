@@ -141,7 +141,7 @@ for (const reason of ['CONFLICT', 'CONDITION_FAILED', 'KEY_EXISTS', 'TUPLE_BUSY'
     t.is(jobs.free, 4);
   });
 
-test('the node releases a job whose completion finds it stopped [5.26]', (t) => {
+test('the node releases a job whose completion finds it cancelled [5.26]', (t) => {
   const { calls, settlements, complete } = start();
   complete(write);
   calls[0]?.answer({ reason: 'JOB_CANCELLED', message: '', field: 'transaction.changes[0]' });

@@ -2,6 +2,7 @@ import test from 'ava';
 import type { LogIndex, TupleId } from '../../../../base/ids.ts';
 import type { WatchClaim } from '../../../../schema/gen/coordination.ts';
 import type { StoredTuple } from '../../../../schema/gen/results.ts';
+import { deletion } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   handed,
@@ -47,25 +48,22 @@ function watch(
   group.settle();
 }
 
-function cancel(group: TestingPartition, tuple: TupleId): void {
-  group.receive(
-    2,
-    mutate(group, undefined, { kind: 'cancel', space: testSpace, tuple, reason: 'no' }),
-  );
+function remove(group: TestingPartition, tuple: TupleId): void {
+  group.receive(2, mutate(group, undefined, deletion(tuple)));
   group.settle();
 }
 
-const cancelled = { call: 40, reason: 'TUPLE_DELETED', message: 'no' } as const;
+const deleted = { call: 40, reason: 'TUPLE_DELETED', message: 'not needed' } as const;
 
 test('a request about a claim is answered when the claim has ended [5.18]', (t) => {
   const { group, tuple } = withClaim();
   watch(group, tuple);
   watch(group, tuple);
   t.deepEqual(group.kinds(), []);
-  cancel(group, tuple.id);
-  t.like(group.take('rejected'), [cancelled], 'a repeated request has one answer');
+  remove(group, tuple.id);
+  t.like(group.take('rejected'), [deleted], 'a repeated request has one answer');
   watch(group, tuple);
-  t.like(group.take('rejected'), [cancelled], 'a late request, too');
+  t.like(group.take('rejected'), [deleted], 'a late request, too');
 });
 
 test('a new leader answers a request whose claim has ended before [5.18]', (t) => {
@@ -74,7 +72,7 @@ test('a new leader answers a request whose claim has ended before [5.18]', (t) =
   group.elect();
   watch(group, tuple);
   t.deepEqual(group.kinds(), []);
-  cancel(group, tuple.id);
+  remove(group, tuple.id);
   group.take('rejected');
   group.elect();
   group.holdsConfirmations = true;
@@ -90,7 +88,7 @@ test('a request is dropped with its call or its router', (t) => {
   watch(group, tuple, { cancelled: true });
   watch(group, tuple, { call: 41 });
   group.leader?.routerGone(4 as never);
-  cancel(group, tuple.id);
+  remove(group, tuple.id);
   t.deepEqual(group.take('rejected'), []);
 });
 
@@ -118,7 +116,7 @@ test('while memory is full, workers still learn about the end of their claims [5
   group.full = 'memory';
   for (const call of [41, 42]) watch(group, tuple, { call });
   t.deepEqual(group.take('rejected'), []);
-  cancel(group, tuple.id);
+  remove(group, tuple.id);
   t.deepEqual(
     group.take('rejected').map(({ call, reason }) => [call, reason]),
     [

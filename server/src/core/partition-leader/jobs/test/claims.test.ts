@@ -679,14 +679,14 @@ test('for quotas, a completion makes room for the tuple that it removes [10.10]'
   t.like(group.growth, { tuples: 1, bytes: tuple.bytes.length, writes: 2, isWork: true });
 });
 
-test('a take that is repeated after a stop is not told to end the job [5.26]', (t) => {
+test('a take that is repeated after a cancel is not told to end the job [5.26]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   put(group, newTuple('job', 1));
   claim(group, session, 1, job, { canEnd: true });
   const first = claimed(group);
-  const stop = { operation: undefined, space: testSpace, tuple: first.id, stop: 'enough' };
-  applyDirectly(group, { kind: 'cancel', ...stop });
+  const cancel = { operation: undefined, space: testSpace, tuple: first.id, reason: 'enough' };
+  applyDirectly(group, { kind: 'cancel', ...cancel, deletes: false });
   group.elect();
   claim(group, session, 1, job, { canEnd: true });
   t.deepEqual(claimed(group), first);

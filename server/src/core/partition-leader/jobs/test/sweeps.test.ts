@@ -40,7 +40,7 @@ function claim(group: TestingPartition, session: SessionId, number: number): voi
   group.receive(1, take(group, operation(session, number), all, { query: asked }));
 }
 
-function cancelJobs(
+function deleteJobs(
   group: TestingPartition,
   states: readonly TupleState[],
   round: SweepRound = 'only',
@@ -54,7 +54,7 @@ function cancelJobs(
     ]),
     states: bits,
   };
-  const change = { kind: 'cancel', reason: 'no' } as const;
+  const change = { kind: 'delete', reason: 'no' } as const;
   group.receive(2, { kind: 'sweep', call: 20, selection, change, round });
 }
 
@@ -66,23 +66,23 @@ function tuplesAtAnswer(group: TestingPartition): number | undefined {
 }
 
 for (const states of [namesTupleState, ['ready', 'claimed'] as const])
-  test(`a cancel of ${states.length} states waits for a job that returns from an ended session [5.29]`, (t) => {
+  test(`a delete of ${states.length} states waits for a job that returns from an ended session [5.29]`, (t) => {
     for (const older of [1, 2, 3]) {
       const { group, session } = withClaims(older);
       claim(group, session, 9);
       put(group, newTuple('job', 9));
       group.leader?.logCommand({ kind: 'end', session }, () => undefined);
-      cancelJobs(group, states);
+      deleteJobs(group, states);
       t.is(tuplesAtAnswer(group), older);
     }
   });
 
-test('a cancel also waits for a returning job that has appeared while it lasted [5.29]', (t) => {
+test('a delete also waits for a returning job that has appeared while it lasted [5.29]', (t) => {
   const { group, session } = withClaims(1);
   put(group, newTuple('job', 8));
   claim(group, session, 9);
   group.receive(1, write(group, undefined, newTuple('job', 9)));
-  cancelJobs(group, namesTupleState);
+  deleteJobs(group, namesTupleState);
   group.leader?.flush();
   group.leader?.logCommand({ kind: 'end', session }, () => undefined);
   t.is(tuplesAtAnswer(group), 1);
@@ -104,22 +104,22 @@ function keyedGroup(): TestingPartition {
   return group;
 }
 
-test('a cancel uses additional entries for jobs that have grown since it logged its entry [5.29, 10.15]', (t) => {
+test('a delete uses additional entries for jobs that have grown since it logged its entry [5.29, 10.15]', (t) => {
   const group = keyedGroup();
   const ids = put(group, ...[1, 2, 3].map((number) => newTuple('job', number)));
   for (const [at, tuple] of ids.slice(0, 2).entries()) grow(group, tuple, at + 1);
-  cancelJobs(group, ['ready']);
+  deleteJobs(group, ['ready']);
   const left = new Set<number>();
   group.onApplied = ({ kind }) => kind === 'change-jobs' && left.add(group.state.tuples.count);
   t.is(tuplesAtAnswer(group), 0);
   t.deepEqual([...left], [2, 1, 0]);
 });
 
-test('a cancel also waits for a new job that its last entry did not reach [5.29]', (t) => {
+test('a delete also waits for a new job that its last entry did not reach [5.29]', (t) => {
   const group = keyedGroup();
   const [first = 0] = put(group, newTuple('job', 1));
   group.receive(1, write(group, undefined, newTuple('job', 2), newTuple('job', 3)));
-  cancelJobs(group, ['ready']);
+  deleteJobs(group, ['ready']);
   group.leader?.flush();
   grow(group, (first + 1) as TupleId, 2);
   t.is(tuplesAtAnswer(group), 0);
@@ -129,7 +129,7 @@ test('B1: a first round waits until the results in the outbox have arrived [5.29
   const group = newGroup(1);
   const to = 2 as PartitionId;
   group.state.outbox.add(to, { space: testSpace, tuples: [newTuple('job', 1)] });
-  cancelJobs(group, namesTupleState, 'first');
+  deleteJobs(group, namesTupleState, 'first');
   group.settle();
   t.deepEqual(group.take('done'), []);
   group.receiveLeader({ kind: 'delivered', from: to, number: 1 });

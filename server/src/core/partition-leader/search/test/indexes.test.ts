@@ -15,7 +15,7 @@ import type { StateLimits } from '../../../../base/limits.ts';
 import type { Order, Query } from '../../../../schema/gen/coordination.ts';
 import { comparePositions } from '../../../partition/store/order.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
-import { committing, incrementing } from '../../../partition/test/testing-changes.ts';
+import { committing, deletion, incrementing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   mutate,
@@ -217,10 +217,7 @@ test('an index catches up with removals whose rows already have other tuples', (
   const { tuples } = group.state;
   table.read(all, { order: by('2') });
   for (const row of upTo(100).reverse() as Row[])
-    group.receive(
-      1,
-      mutate(group, undefined, { kind: 'cancel', space: testSpace, tuple: tuples.idOf(row) }),
-    );
+    group.receive(1, mutate(group, undefined, deletion(tuples.idOf(row))));
   table.write(100, (at) => [200 + at, 0]);
   t.is(table.indexes, 1);
   t.deepEqual(table.read(all, { order: by('2'), max: 300 }), upTo(300).slice(100));
@@ -295,7 +292,7 @@ test('a sorted search is exact at its end, while tuples change and indexes lag [
             const change = incrementing(all, 1, prng.between(-300, 300), tuple);
             group.leader?.logCommand(committing(group.state, change), () => undefined);
           } else {
-            group.receive(1, mutate(group, undefined, { kind: 'cancel', space: testSpace, tuple }));
+            group.receive(1, mutate(group, undefined, deletion(tuple)));
             group.receive(
               1,
               mutate(group, undefined, { kind: 'write', space: testSpace, tuples: [next] }),

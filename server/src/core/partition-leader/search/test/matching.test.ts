@@ -7,6 +7,7 @@ import type { Query } from '../../../../schema/gen/coordination.ts';
 import type { Row } from '../../../partition/store/rows.ts';
 import { TupleIndex } from '../../../partition/store/tuple-index.ts';
 import type { TupleStore } from '../../../partition/store/tuple-store.ts';
+import { deletion } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   applyDirectly,
@@ -138,7 +139,7 @@ test('after a backlog, indexes use no more memory than the remaining tuples need
   const bytesAtPeak = bytes();
   t.true(bytesAtPeak > backlog * 12, `${bytesAtPeak}`);
   for (const tuple of ids.slice(0, -100))
-    applyDirectly(group, { kind: 'cancel', operation: undefined, tuple, space: testSpace });
+    applyDirectly(group, { ...deletion(tuple), operation: undefined });
   const bytesAfter = bytes();
   t.true(bytesAfter < bytesAtPeak / 4, `${bytesAfter} of ${bytesAtPeak}`);
   poll(template(any, 'c', any));

@@ -9,7 +9,7 @@ import type { Change, Query } from '../../../../schema/gen/coordination.ts';
 import type { Command, Definition, Limit, Settlement } from '../../../../schema/gen/log.ts';
 import type { TupleState } from '../../../../schema/gen/results.ts';
 import { noLimit, plainDefinition } from '../../../partition/grid/definition.ts';
-import { completing, incrementing } from '../../../partition/test/testing-changes.ts';
+import { completing, deletion, incrementing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   applyDirectly,
@@ -272,9 +272,7 @@ class Model {
     const change = random.chance(1, 2)
       ? incrementing(matching, 2, random.below(3) - priority)
       : incrementing(matching, 3, 1 - 2 * kind);
-    this.#change(
-      random.chance(1, 2) ? { kind: 'cancel', space: testSpace, tuple } : transaction(change),
-    );
+    this.#change(random.chance(1, 2) ? deletion(tuple) : transaction(change));
   }
 
   #change(change: Change): void {
@@ -391,12 +389,7 @@ test('a sorted take gets the next job of a key if the first one goes during its 
   ask(1, byPlace, true);
   let gone = 0;
   for (; !group.said.some(({ message }) => message.call === 1) && gone < 150; gone += 1) {
-    applyDirectly(group, {
-      kind: 'cancel',
-      operation: undefined,
-      tuple: ids[gone] as TupleId,
-      space: testSpace,
-    });
+    applyDirectly(group, { ...deletion(ids[gone] as TupleId), operation: undefined });
     group.commit();
   }
   finish();

@@ -19,6 +19,7 @@ import type { Merge } from '../../../../schema/gen/map.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
 import {
   deleting,
+  deletion,
   incrementing,
   numbered,
   putting,
@@ -521,10 +522,7 @@ test('T4: a cancel waits for an intent, and then removes the new contents [15.1]
   const [here, there] = prepared();
   const tuple: TupleId = there.state.tuples.idOf(there.state.tuples.oldest(testSpace));
   send(there, here);
-  there.receive(
-    1,
-    mutate(there, undefined, { kind: 'cancel', space: testSpace, tuple }, { call: 5 }),
-  );
+  there.receive(1, mutate(there, undefined, deletion(tuple), { call: 5 }));
   there.settle();
   t.deepEqual(answers(there), []);
   deliverBetween(here, there);
@@ -592,7 +590,7 @@ for (const tag of ['job', 'other'])
     commit(here, 10, part(here, [setting(1)]), part(there, [], ...checks));
     send(here, there);
     const selection = { space: testSpace, template: template('job', any, any), states: 255 };
-    const change = { kind: 'cancel', reason: '' } as const;
+    const change = { kind: 'delete', reason: 'no' } as const;
     there.receive(1, { kind: 'sweep', call: 5, round: 'only', selection, change });
     for (const _ of Array(100)) there.settle();
     pass(1_000, here, there);

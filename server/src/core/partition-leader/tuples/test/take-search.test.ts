@@ -207,7 +207,14 @@ class Trial {
 }
 
 function cancelling(tuple: TupleId): Command {
-  return { kind: 'cancel', operation: undefined, space: testSpace, tuple, reason: 'not needed' };
+  return {
+    kind: 'cancel',
+    operation: undefined,
+    space: testSpace,
+    tuple,
+    reason: 'not needed',
+    deletes: true,
+  };
 }
 
 function finish(group: TestingPartition): void {

@@ -3,7 +3,7 @@ import test from 'ava';
 import type { CallId, Term } from '../../../../base/ids.ts';
 import { idleTimestampMs, limits } from '../../../../base/limits.ts';
 import type { SessionOperation } from '../../../../schema/gen/log.ts';
-import { incrementing } from '../../../partition/test/testing-changes.ts';
+import { deletion, incrementing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   define,
@@ -20,7 +20,6 @@ import {
   type TestingPartition,
   take,
   template,
-  testSpace,
   transaction,
   withSession,
   write,
@@ -796,7 +795,7 @@ test('a cancel by id removes an offered tuple, and accepting its offer is a MISS
   const [tuple = 0] = put(group, newTuple('job', 1));
   group.receive(1, register(group, op, job));
   const [offer] = group.take('offer');
-  const change = { kind: 'cancel', space: testSpace, tuple: tuple as never } as const;
+  const change = deletion(tuple as never);
   group.receive(2, mutate(group, undefined, change));
   group.receive(1, {
     kind: 'accept',

@@ -33,7 +33,7 @@ test('each kind of event appears in commit order, and the last one of an entry i
   const ids = d.allEvents().map((event) => event.tuple.id);
   const [a, b, c] = ids as [TupleId, TupleId, TupleId];
   d.do(committing(d.state, incrementing(templateOf('a', 1), 1, 1, a)), 3);
-  d.cancel(c);
+  d.delete(c);
   d.end(away);
   d.do({ kind: 'expire', tuples: [a, b] }, 50);
   const seen = d
@@ -45,7 +45,7 @@ test('each kind of event appears in commit order, and the last one of an entry i
     ['written', 2, 2, false, c],
     ['taken', 2, 3, true, b],
     ['replaced', 3, 0, true, a],
-    ['cancelled', 4, 0, true, c],
+    ['deleted', 4, 0, true, c],
     ['returned', 5, 0, true, b],
     ['expired', 6, 0, false, a],
     ['expired', 6, 1, true, b],

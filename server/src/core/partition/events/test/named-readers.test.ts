@@ -47,7 +47,7 @@ test('a reader keeps the events of its space, kinds and slots for weeks, also wi
   d.write('0');
   create(d, 'all', 1);
   create(d, 'seven', 2, [7]);
-  d.cancel(d.write('a', { slot: 7 }));
+  d.delete(d.write('a', { slot: 7 }));
   d.write('b');
   d.write('c', { slot: 7, space: 2 });
   d.do({ kind: 'expire', tuples: [] }, 30 * 86_400_000);

@@ -275,9 +275,9 @@ test('renewals, cancels and commits are remembered like writes', (t) => {
     comparable(committed),
   );
   t.deepEqual(d.records(), [['k', 1, 'b']]);
-  t.like(d.cancel(a, request(3)), { result: { kind: 'cancelled', found: true } });
-  t.like(d.cancel(a, request(3)), { result: { kind: 'cancelled', found: true } });
-  t.like(d.cancel(a, request(4)), { result: { kind: 'cancelled', found: false } });
+  t.like(d.delete(a, request(3)), { result: { kind: 'cancelled', found: true } });
+  t.like(d.delete(a, request(3)), { result: { kind: 'cancelled', found: true } });
+  t.like(d.delete(a, request(4)), { result: { kind: 'cancelled', found: false } });
 });
 
 test('a request id counts only in its own space, even after a snapshot [4.16]', (t) => {
@@ -285,7 +285,7 @@ test('a request id counts only in its own space, even after a snapshot [4.16]', 
   const there = 2 as SpaceId;
   write(d, request(1));
   t.is(resultIn(d.state, request(1, there)), undefined);
-  t.like(d.cancel(9 as TupleId, request(1, there)), { result: { kind: 'cancelled' } });
+  t.like(d.delete(9 as TupleId, request(1, there)), { result: { kind: 'cancelled' } });
   for (let n = 2; n < 300; n += 1) write(d, request(n, n % 2 === 0 ? home : there));
   const loaded = loadState(chunksOf(d.state));
   loaded.verify();

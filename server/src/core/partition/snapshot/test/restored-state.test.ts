@@ -74,14 +74,14 @@ test('a copy keeps the id of its original in snapshots and backups [3.38]', (t) 
   const d = new Driver();
   const times = { writtenAtMs: undefined, leaseEndMs: undefined, dueMs: undefined };
   const counts = { deliveries: 0, failures: 0, crashes: 0, isDead: false };
-  const job = { reasons: [], steps: [], failedAtMs: undefined, stop: undefined };
+  const job = { reasons: [], steps: [], failedAtMs: undefined, endingReason: undefined };
   const copy = { ...tuple('a'), original: { id: 77, ...times, ...counts, ...job } };
   const originalIn = ({ tuples }: PartitionState): unknown =>
     tuples.stored(tuples.oldest(home)).originalId;
   d.commit([writing(copy)]);
   t.is(originalIn(loadState(chunksOf(d.state))), 77);
   t.is(originalIn(restored(chunksOf(d.state)).state), 77);
-  d.cancel(d.state.tuples.idOf(d.state.tuples.oldest(home)));
+  d.delete(d.state.tuples.idOf(d.state.tuples.oldest(home)));
   d.write('b');
   t.is(originalIn(d.state), undefined, 'the row is reused');
 });
@@ -163,10 +163,17 @@ test('a job of a restored space keeps its finished steps [5.20]', (t) => {
   ]);
 });
 
-test('a job of a restored space is still stopped [5.26]', (t) => {
+test('a job of a restored space is still cancelled [5.26]', (t) => {
   const before = held();
   const tuple = before.write('job');
-  before.do({ kind: 'cancel', operation: undefined, space: home, tuple, stop: 'enough' });
+  before.do({
+    kind: 'cancel',
+    operation: undefined,
+    space: home,
+    tuple,
+    reason: 'enough',
+    deletes: false,
+  });
   const { state } = restored(chunksOf(before.state));
   t.is(described(state, state.tuples.rowOf(tuple)).job?.endingReason, 'enough');
 });
@@ -194,12 +201,7 @@ test('while 50,000 tuples have a trace, new ones get none [5.30]', (t) => {
   for (let count = 0; count < 51; count += 1) d.do({ ...write, space: home, tuples });
   t.is(d.state.keptIn(home).tuples, 51_000);
   t.is(d.state.jobs.count, 50_000);
-  d.do({
-    kind: 'cancel',
-    operation: undefined,
-    space: home,
-    tuple: idIn(1 as PartitionId, 1) as TupleId,
-  });
+  d.delete(idIn(1 as PartitionId, 1) as TupleId);
   d.do({ ...write, space: home, tuples });
   t.is(d.state.jobs.count, 50_000);
 });

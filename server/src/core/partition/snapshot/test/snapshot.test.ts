@@ -79,7 +79,7 @@ function full(): Driver {
     tuples: [tuple('x')],
     handOvers: [],
   });
-  d.cancel(d.write('gone'), { kind: 'request', requestId: 'cc', space: home });
+  d.delete(d.write('gone'), { kind: 'request', requestId: 'cc', space: home });
   d.write('y', { space: 2, slot: 9 });
   d.do({ kind: 'drop-space', space: home });
   d.end(other);
@@ -300,7 +300,7 @@ test('a loaded space assigns new ids, remembers requests, and gives back unackno
     driver.end(away);
     t.is(driver.state.returns.count, 1);
     driver.do({ kind: 'give-back' });
-    driver.cancel(1 as TupleId, { kind: 'request', requestId: 'cc', space: home });
+    driver.delete(1 as TupleId, { kind: 'request', requestId: 'cc', space: home });
     t.like(resultIn(driver.state, { kind: 'request', requestId: 'cc', space: home }), {
       kind: 'cancelled',
       found: true,

@@ -12,7 +12,7 @@ import { decodeMessage, encodeMessage } from '../../../../base/wire-fields.ts';
 import { readEntry, writeEntry } from '../../../../schema/gen/log.ts';
 import { SnapshotCut } from '../../snapshot/snapshot.ts';
 import type { Row } from '../../store/rows.ts';
-import { completing } from '../../test/testing-changes.ts';
+import { completing, putting } from '../../test/testing-changes.ts';
 import {
   away,
   Driver,
@@ -74,8 +74,30 @@ test('a closed child keeps only its events, and its parent gets its tuples once 
   for (const _ of ['first', 'resent']) parent.do(command);
   t.deepEqual([young.ready(), young.events()], [[], ['written moves']]);
   t.deepEqual([parent.ready(), parent.events()], [['moves'], []]);
-  parent.cancel(id);
+  parent.delete(id);
   t.deepEqual(parent.ready(), []);
+});
+
+test('a job with steps outlasts its lease, and keeps its input, through a split and a merge [5.22, 15.7]', (t) => {
+  const parent = new Driver();
+  parent.defineKey('k');
+  for (const session of [away, other]) parent.know(session);
+  const id = parent.put(['k', 1, 'old'], { slot });
+  const claim = parent.claim(op(away, 1), id);
+  parent.commit([completing(claim, { kind: 'step', name: 'hold', result: undefined })]);
+  parent.commit([putting(record(['k', 1, 'new'], { slot, delayMs: 0, leaseMs: 10 }))]);
+  parent.end(away);
+  const young = split(parent);
+  young.do({ kind: 'lead' }, 1_000);
+  t.true(young.state.tuples.rows.visible(young.state.tuples.rowOf(id), young.state.timestampMs));
+  parent.do(close(young), 1_000);
+  parent.do({ kind: 'expire', tuples: [id] });
+  t.is(parent.hand(op(other, 1), id).kind, 'miss');
+  parent.claim(op(other, 2), id, { canEnd: true });
+  const job = { cause: 'expired', steps: [{ name: 'hold' }] };
+  t.like(resultIn(parent.state, op(other, 2)), {
+    tuples: [{ bytes: encodeTuple(['k', 1, 'old']), job }],
+  });
 });
 
 test('the tuples of both sides come by age after a merge [3.24]', (t) => {
@@ -259,9 +281,9 @@ test('a call by id stores no result where a merge can still bring its tuple [6.1
   const { parent, young } = family();
   const id = young.write('moves', { slot });
   const command = close(young);
-  parent.cancel(id, op(away, 1));
+  parent.delete(id, op(away, 1));
   parent.do(command);
-  parent.cancel(id, op(away, 1));
+  parent.delete(id, op(away, 1));
   t.deepEqual(parent.ready(), []);
 });
 

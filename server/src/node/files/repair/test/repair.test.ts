@@ -1,4 +1,5 @@
 /** Damaged files on simulated disks, on a single node and in a cluster. */
+
 import { decodeTuple } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
 import type { SimDisk } from '../../../../../sim/disk.ts';
@@ -7,6 +8,7 @@ import { defaultSpace, HostWorld, operationOf } from '../../../../../sim/host-wo
 import type { ClusterNode } from '../../../../../sim/partition/cluster-node.ts';
 import { Prng } from '../../../../../test/prng.ts';
 import type { SessionId, TupleId } from '../../../../base/ids.ts';
+import { deletion } from '../../../../core/partition/test/testing-changes.ts';
 import type { HostEvent } from '../../../host/host-event.ts';
 import type { PartitionHost } from '../../../host/partition-host.ts';
 import {
@@ -176,7 +178,7 @@ async function removeAnywhere(cluster: HostCluster, ids: readonly TupleId[]): Pr
     for (let tries = 0, isDone = false; !isDone; tries += 1) {
       if (tries === 1_000) throw new Error(`tuple ${tuple} cannot be removed`);
       const router = cluster.router(await cluster.leaderOf(p1));
-      const call = router.mutate(p1, { kind: 'cancel', space: defaultSpace, tuple });
+      const call = router.mutate(p1, deletion(tuple));
       await cluster.run(tries === 0 ? 5 : 50);
       isDone = router.last(call)?.kind === 'result';
       router.detach();

@@ -39,7 +39,7 @@ function write(driver: Driver, afterMs = 0): TupleId {
 }
 
 function finish(driver: Driver, count: number, everyMs = 0): void {
-  for (let each = 0; each < count; each += 1) driver.cancel(write(driver, everyMs));
+  for (let each = 0; each < count; each += 1) driver.delete(write(driver, everyMs));
 }
 
 function historyOf({ state }: Driver): SpaceHistory {
