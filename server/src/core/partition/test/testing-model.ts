@@ -193,7 +193,8 @@ export class StateModel {
     const laterMs = (this.timestampMs + graceMs) as TimestampMs;
     for (const tuple of this.tuples.values()) {
       if (isExpired(tuple, lastMs) || !isProtected(this, tuple.id)) continue;
-      if (isExpired(tuple, this.timestampMs)) tuple.leaseEndMs = laterMs;
+      const isHeld = tuple.state === 'handed' || tuple.state === 'claimed';
+      if (this.#over(tuple) && !isHeld) tuple.leaseEndMs = laterMs;
       if (tuple.state === 'claimed' && tuple.dueMs <= this.timestampMs) tuple.dueMs = laterMs;
     }
   }

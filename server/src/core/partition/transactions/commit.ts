@@ -221,11 +221,14 @@ export function postponeDeadlines(state: GridParts, lastMs: TimestampMs): void {
   const { rows } = tuples;
   for (const [tuple, endMs] of intents.overdue) if (endMs <= lastMs) intents.overdue.delete(tuple);
   if (intents.count === 0 || tuples.deadlines.nextMs > timestampMs) return;
+  // Unlike `isExpired`, also for a job that the end of its lease would make ending.
+  const isLeaseOver = (row: Row): boolean =>
+    rows.leaseEndMs(row) <= timestampMs && !rows.isHeld(row);
   const all = intents.all();
   const due = all.flatMap(namedTuples).map((id) => tuples.rowOf(id));
   if (all.some(({ templates }) => templates.length > 0))
     tuples.deadlines.visit(timestampMs, (row) => {
-      const hasEnded = rows.isExpired(row, timestampMs) || rows.isClaimed(row);
+      const hasEnded = isLeaseOver(row) || rows.isClaimed(row);
       if (hasEnded && !rows.isExpired(row, lastMs) && intents.hasTemplates(rows.space(row)))
         due.push(row);
       return true;
@@ -234,7 +237,7 @@ export function postponeDeadlines(state: GridParts, lastMs: TimestampMs): void {
   const sorted = due.filter((row) => row !== noRow).sort((a, b) => rows.id(a) - rows.id(b));
   for (const row of sorted) {
     const isClaimOver = rows.isClaimed(row) && rows.dueMs(row) <= timestampMs;
-    if (!(isClaimOver || rows.isExpired(row, timestampMs)) || !intents.protectorOf(row)) continue;
+    if (!(isClaimOver || isLeaseOver(row)) || !intents.protectorOf(row)) continue;
     if (isClaimOver) tuples.extend(row, timestampMs + graceMs);
     else tuples.renew(row, timestampMs + graceMs);
     intents.overdue.set(tuples.idOf(row), timestampMs + graceMs);

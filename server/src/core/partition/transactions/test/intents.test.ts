@@ -77,6 +77,20 @@ test('a lease does not end under an intent, but soon after it [15.5]', (t) => {
   t.deepEqual(d.records(), []);
 });
 
+test('a job with steps does not expire while a put of a new lease is prepared [5.22, 15.6]', (t) => {
+  const d = keyedDriver();
+  const id = d.put(['k', 1, 0], { leaseMs: 10 });
+  d.commit([
+    completing(d.claim(op(away, 1), id), { kind: 'step', name: 'hold', result: undefined }),
+  ]);
+  d.end(away);
+  d.prepare(attempt, [putting(record(['k', 1, 1], { leaseMs: 60_000 }))]);
+  d.do({ kind: 'expire', tuples: [id] }, 1_000);
+  d.resolve(attempt, true);
+  t.deepEqual(d.records(), [['k', 1, 1]]);
+  t.is(d.state.jobs.of(d.state.tuples.rowOf(id)).ending, undefined);
+});
+
 test('the lease of a new tuple begins with its commit [15.5]', (t) => {
   const d = keyedDriver();
   d.prepare(attempt, [writing(record(['k', 1, 0], { leaseMs: 10 }))]);
