@@ -28,6 +28,7 @@ const result = { kind: 'sum', value: encodeValue(4) };
 
 /** Gives the next of its answers to each call, and then finds nothing. A check is the number of its call. */
 class FakeClient {
+  readonly location = { name: 'servers' };
   readonly sent: Sent[] = [];
   readonly space: Space = this.open('bank');
   readonly answers: (Answer | Promise<Answer>)[] = [];
@@ -93,7 +94,7 @@ const mustWait = (number: number) =>
   errorFor('MUST_WAIT', 'why', { field: 'transaction.changes[0]', place: place(number) });
 const seat = ['seat', m.int] as const;
 
-test('reads carry the earlier changes, and one commit has all changes and checks [15.2]', async (t) => {
+test('reads carry the earlier changes and checks, and one commit has them all [15.2, 15.13]', async (t) => {
   const client = answering([['seat', 4]]);
   const result = await client.space.transact(async (tx) => {
     tx.put(['a', 1]);
@@ -103,7 +104,7 @@ test('reads carry the earlier changes, and one commit has all changes and checks
     return number;
   });
   t.is(result, 4);
-  t.deepEqual(client.story, ['read put', 'count put take', 'commit put take write 0 1']);
+  t.deepEqual(client.story, ['read put', 'count put take 0', 'commit put take write 0 1']);
 });
 
 test('a transaction without reads and changes sends nothing', async (t) => {
@@ -115,7 +116,7 @@ test('a transaction without reads and changes sends nothing', async (t) => {
 test('a take sees a parallel one, so that both cannot get the same tuple', async (t) => {
   const client = answering([['seat', 1]], [['seat', 2]]);
   await client.space.transact((tx) => Promise.all([tx.take(seat), tx.take(seat)]));
-  t.deepEqual(client.story, ['read', 'read take', 'commit take take 0 1']);
+  t.deepEqual(client.story, ['read', 'read take 0', 'commit take take 0 1']);
 });
 
 test('after a conflict, the function runs again with the same id and nothing of its last run [15.3]', async (t) => {
@@ -165,13 +166,14 @@ test('if the function throws after valid reads, the caller gets that error, and 
 
 test('a function that returns before its read has an answer changes nothing', async (t) => {
   const client = answering(turn([]));
+  let read: Promise<number> | undefined;
   const transaction = client.space.transact((tx) => {
-    void tx.count(seat).then(() => t.fail('the read belongs to no run'));
+    read = tx.count(seat);
     tx.write(['a']);
   });
   const error = await t.throwsAsync(transaction, { message: /await each read/ });
   t.like(error, { reason: 'REQUEST_INVALID', definite: true });
-  await turn();
+  t.like(await t.throwsAsync(read as Promise<number>), { reason: 'RUN_DISCARDED' });
   t.deepEqual(client.story, ['count']);
 });
 
@@ -193,7 +195,7 @@ test('`tx` cannot be used after its function has ended', async (t) => {
   t.deepEqual(client.story, []);
 });
 
-test('a wait cannot be caught: the function runs again when its reads have changed [15.10]', async (t) => {
+test('a run that catches its wait is discarded, and the function runs again when its reads have changed [15.10, 15.13]', async (t) => {
   const client = answering([], conflict, [['seat', 7]]);
   const ends: unknown[] = [];
   await client.space.transact(async (tx) => {
@@ -201,12 +203,12 @@ test('a wait cannot be caught: the function runs again when its reads have chang
     try {
       ends.push(await tx.take(seat));
     } catch (error) {
-      ends.push(error);
+      ends.push((error as TupletError).reason);
     } finally {
       ends.push('finally');
     }
   });
-  t.deepEqual(ends, [['seat', 7], 'finally']);
+  t.deepEqual(ends, ['RUN_DISCARDED', 'finally', ['seat', 7], 'finally']);
   t.deepEqual(client.story, ['read write', 'commit 0', 'read write', 'commit write take 2']);
   t.deepEqual(
     client.sent.map(({ waitMs }) => waitMs),
@@ -225,7 +227,7 @@ test('a take of too few tuples waits, and its error names the template after `wa
   });
   t.is(error.reason, 'TUPLE_MISSING');
   t.is(error.condition, seat);
-  t.deepEqual(client.story, ['read', 'read take', 'commit 0 1']);
+  t.deepEqual(client.story, ['read', 'read take 0', 'commit 0 1']);
   const { waitMs = 0 } = client.sent[2] ?? {};
   t.true(waitMs > 0 && waitMs <= 60_000);
 });
@@ -327,7 +329,12 @@ test('an increment of the space that waits returns the sum, or undefined after `
 test('`takeMany` without a limit continues until no match is left', async (t) => {
   const client = answering(Array(1_000).fill(['seat', 1]), [['seat', 2]]);
   t.is((await client.space.transact((tx) => tx.takeMany(seat))).length, 1_001);
-  t.deepEqual(client.story, ['read', 'read take', 'read take take', 'commit take take 0 1 2']);
+  t.deepEqual(client.story, [
+    'read',
+    'read take 0',
+    'read take take 0 1',
+    'commit take take 0 1 2',
+  ]);
   const { space } = answering(...Array(11).fill(Array(1_000).fill(['seat', 1])));
   await t.throwsAsync(
     space.transact((tx) => tx.takeMany(seat)),

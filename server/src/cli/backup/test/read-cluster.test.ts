@@ -71,7 +71,7 @@ function partitionState(): Uint8Array {
   const d = new Driver();
   const gone = Array.from({ length: tuples / 2 }, () => d.write('gone'));
   for (let each = 0; each < tuples; each += 1) {
-    // From the middle on, cancel earlier tuples so that new ones reuse their places, last one
+    // From the middle on, delete earlier tuples so that new ones reuse their places, last one
     // first.
     if (each === tuples / 2) for (const id of gone) d.delete(id);
     const bytes = encodeTuple(['tuple', each, 'x'.repeat(50)]);

@@ -12,7 +12,7 @@ import { SnapshotCut } from '../../partition/snapshot/snapshot.ts';
 import { SnapshotLoader } from '../../partition/snapshot/snapshot-load.ts';
 import { divide } from '../../partition/splits/division.ts';
 import { noFiles } from '../../partition/store/file-references.ts';
-import { committing, incrementing } from '../../partition/test/testing-changes.ts';
+import { committing, deletion, incrementing } from '../../partition/test/testing-changes.ts';
 import {
   any,
   applyDirectly,
@@ -111,15 +111,8 @@ test('waiting takes are compared with the large heads of ordered keys only up to
   for (let key = 1; key <= 1_000; key += 1)
     group.receive(1, take(group, operation(session, key), template('job', key)));
   while (group.leader?.hasSlices) group.settle();
-  const cancel = {
-    kind: 'cancel',
-    operation: undefined,
-    space: testSpace,
-    reason: 'old',
-    deletes: true,
-  } as const;
   const count = countKeys(
-    () => applyDirectly(group, { ...cancel, tuple: ids[0] as TupleId }),
+    () => applyDirectly(group, { ...deletion(ids[0] as TupleId), operation: undefined }),
     size,
   );
   t.true(count > 0 && count < jobCount / 2, `${count} keys`);

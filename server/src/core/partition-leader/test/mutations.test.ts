@@ -13,7 +13,13 @@ import type { Change } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
 import { incremented } from '../../partition/grid/increment.ts';
-import { deletion, incrementing, putting, writing } from '../../partition/test/testing-changes.ts';
+import {
+  deletion,
+  incrementing,
+  putting,
+  updating,
+  writing,
+} from '../../partition/test/testing-changes.ts';
 import { comparable } from '../../partition/test/testing-driver.ts';
 import {
   any,
@@ -188,8 +194,8 @@ test('a full disk rejects new data before it is logged [10.1]', (t) => {
   );
   // Changes that free space or add no data still work.
   const tuple = group.state.tuples.idOf(group.state.tuples.oldest(testSpace));
-  const cancel = deletion(tuple);
-  group.receive(1, mutate(group, operation(session, 9), cancel));
+  const byId = deletion(tuple);
+  group.receive(1, mutate(group, operation(session, 9), byId));
   group.settle();
   t.deepEqual(results(group), ['cancelled']);
 });
@@ -453,7 +459,7 @@ test('a change whose tuple no longer matches is tried again with another tuple',
   t.deepEqual(results(group), ['committed', 'committed', 'CONDITION_FAILED']);
 });
 
-test('an increment finds nothing if its tuple is cancelled before it', (t) => {
+test('an increment finds nothing if its tuple is deleted before it', (t) => {
   const group = newGroup();
   const session = withSession(group);
   const [tuple] = put(group, newTuple('counter', 5));
@@ -462,6 +468,17 @@ test('an increment finds nothing if its tuple is cancelled before it', (t) => {
   increment(group, operation(session, 2));
   group.settle();
   t.deepEqual(results(group), ['committed', 'cancelled', 'CONDITION_FAILED']);
+});
+
+test('of two concurrent updates with the same condition, one finds no match [3.12]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('counter', 5));
+  const change = transaction(updating(template('counter', 5), 1, 6));
+  for (const sequence of [1, 2])
+    group.receive(1, mutate(group, operation(session, sequence), change));
+  group.settle();
+  t.deepEqual(results(group), ['committed', 'CONDITION_FAILED']);
 });
 
 test('§3: "no match" waits until the change that hides a match is decided [3.28]', (t) => {
@@ -536,13 +553,13 @@ test('an overflowing increment is rejected', (t) => {
   t.deepEqual(results(group), ['committed', 'INCREMENT_OVERFLOW']);
 });
 
-test('cancel and renew write an entry whether they find the tuple or not', (t) => {
+test('delete and renew write an entry whether they find the tuple or not', (t) => {
   const group = newGroup();
   const session = withSession(group);
   const missing = idIn(group.partition, 999) as TupleId;
-  const cancel = deletion(missing);
-  group.receive(1, mutate(group, operation(session, 1), cancel));
-  group.receive(1, mutate(group, operation(session, 2), { ...cancel, kind: 'renew', leaseMs: 10 }));
+  const byId = deletion(missing);
+  group.receive(1, mutate(group, operation(session, 1), byId));
+  group.receive(1, mutate(group, operation(session, 2), { ...byId, kind: 'renew', leaseMs: 10 }));
   t.is(group.pending.length, 2);
   group.settle();
   t.deepEqual(
@@ -551,7 +568,7 @@ test('cancel and renew write an entry whether they find the tuple or not', (t) =
   );
 });
 
-test('cancel and renew do not find a tuple of another space', (t) => {
+test('delete and renew do not find a tuple of another space', (t) => {
   const group = newGroup();
   const [tuple] = put(group, newTuple('job', 1));
   const change = deletion(tuple as TupleId, 2 as typeof testSpace);

@@ -46,20 +46,20 @@ async function started(more: Partial<HostOptions> = {}) {
     if (answer.kind !== 'result' || answer.result.kind !== 'written') throw new Error(answer.kind);
     return present(answer.result.tuples[0], 'one tuple is written').id;
   };
-  const cancel = (tuple: TupleId, space = defaultSpace) =>
+  const deleteById = (tuple: TupleId, space = defaultSpace) =>
     world.answer(router, router.mutate(p1, deletion(tuple, space)));
-  return { world, host, router, write, cancel };
+  return { world, host, router, write, deleteById };
 }
 
 test('deleted tuples leave the log, the snapshots and the files of a quiet node [4.32]', async (t) => {
-  const { world, write, cancel } = await started();
+  const { world, write, deleteById } = await started();
   for (let at = 0; at < 20; at += 1) await write(`kept ${at}`);
   const old = await write('old');
   await write('expired', { leaseMs: eraseMs + 10_000 });
   await world.time.run(eraseMs + 5_000);
   t.regex(filesWith(world.disk, 'old').join(), /files\//);
-  await cancel(old);
-  await cancel(await write('new'));
+  await deleteById(old);
+  await deleteById(await write('new'));
   await world.time.run(boundMs + 5_000);
   for (const name of ['old', 'expired', 'new']) t.deepEqual(filesWith(world.disk, name), [], name);
   world.crash();
@@ -69,9 +69,9 @@ test('deleted tuples leave the log, the snapshots and the files of a quiet node 
 });
 
 test('a node with nothing to erase rewrites nothing, although it logs its clock [4.32]', async (t) => {
-  const { world, host, write, cancel } = await started();
+  const { world, host, write, deleteById } = await started();
   await write('kept');
-  await cancel(await write('gone'));
+  await deleteById(await write('gone'));
   await world.time.run(boundMs);
   const state = (): unknown => [host.stats().snapshots, world.disk.files()];
   const [before, frame] = [state(), host.logFrame];
@@ -90,14 +90,14 @@ test('a dropped space leaves the folder within a minute, with its events [4.32]'
 });
 
 test('a job that was removed from a history leaves its file, and the others stay [4.32]', async (t) => {
-  const { world, host, write, cancel } = await started();
+  const { world, host, write, deleteById } = await started();
   const limits = { tuplesMax: 0, bytesMax: 0, writeRateMax: 0 };
   await world.createSpace(host, 'shop', { quotas: { ...limits, keepDoneMs: 86_400_000 } });
   const space = present(host.map.cluster.space('shop'), 'it exists').id;
   await world.time.run(2_000);
   const ids: TupleId[] = [];
   for (let at = 0; at < 12; at += 1) ids.push(await write(`job ${at}`, { space }));
-  for (const id of ids) await cancel(id, space);
+  for (const id of ids) await deleteById(id, space);
   await world.time.run(boundMs);
   const { finished, files } = host.stateOfPartition(p1);
   const { place, first, closedAt, size } = present(finished.spaces.get(space)?.blocks[0], 'block');

@@ -679,6 +679,22 @@ test('for quotas, a completion makes room for the tuple that it removes [10.10]'
   t.like(group.growth, { tuples: 1, bytes: tuple.bytes.length, writes: 2, isWork: true });
 });
 
+test('a take without a claim skips a job with steps, and keeps waiting [5.22]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1);
+  const first = claimed(group);
+  settle(group, first, { kind: 'step', name: 'hold', result: undefined });
+  group.receive(1, take(group, operation(session, 2), job));
+  settle(group, first, { kind: 'release', retryMs: 0 });
+  group.receive(1, take(group, operation(session, 3), job));
+  group.settle();
+  t.deepEqual([group.take('result'), group.leader?.stats().waiters], [[], 2]);
+  claim(group, session, 4);
+  t.is(claimed(group).id, first.id);
+});
+
 test('a take that is repeated after a cancel is not told to end the job [5.26]', (t) => {
   const group = newGroup();
   const session = withSession(group);

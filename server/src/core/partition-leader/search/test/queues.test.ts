@@ -261,7 +261,7 @@ class Model {
     );
   }
 
-  /** Cancels a job, or gives it another priority or kind. */
+  /** Deletes a job, or gives it another priority or kind. */
   #changeJob(): void {
     const random = this.#random;
     const jobs = this.#jobs().filter(({ key }) => key >= 0);

@@ -518,7 +518,7 @@ test('Q8: a change wakes a waiter although the one before it was woken already [
   t.deepEqual(answers(here), ['30 committed', '6 CONFLICT']);
 });
 
-test('T4: a cancel waits for an intent, and then removes the new contents [15.1]', (t) => {
+test('T4: a delete by id waits for an intent, and then removes the new contents [15.1]', (t) => {
   const [here, there] = prepared();
   const tuple: TupleId = there.state.tuples.idOf(there.state.tuples.oldest(testSpace));
   send(there, here);

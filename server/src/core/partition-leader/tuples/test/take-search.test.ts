@@ -86,7 +86,7 @@ class Trial {
       order: random.chance(1, 2) ? byPlace : undefined,
     });
     this.#ask(wanted, true);
-    const changes = [this.#write, this.#claim, this.#cancel, this.#cancel];
+    const changes = [this.#write, this.#claim, this.#delete, this.#delete];
     for (; group.pending.length === 0 && group.leader?.hasSlices; this.turns += 1) {
       if (group.said.length > 0) break;
       if (this.turns > 100 || random.chance(1, 2)) group.commit();
@@ -183,13 +183,13 @@ class Trial {
   }
 
   /** Removes a tuple that is likely to matter: a claimed one, the next one, or the oldest. */
-  #cancel(): Command {
+  #delete(): Command {
     const all = this.#stored();
     const ids = [
       ...all.filter(({ isClaimed }, at) => isClaimed || at < 3).map(({ id }) => id),
       ...this.#expected(query(union([jobs, notes]), { order: byPlace, max: 2 })),
     ].filter((id) => !this.#locked.includes(id));
-    return cancelling(this.#random.pick(ids));
+    return deletingById(this.#random.pick(ids));
   }
 
   #redefinition(): Command {
@@ -206,7 +206,7 @@ class Trial {
   }
 }
 
-function cancelling(tuple: TupleId): Command {
+function deletingById(tuple: TupleId): Command {
   return {
     kind: 'cancel',
     operation: undefined,
@@ -310,7 +310,7 @@ test('a take that waits behind a large backlog does not search because of other 
   ask({ claim }, 2);
   for (let turn = 0; turn < 100; turn += 1) {
     const [mail] = put(group, newTuple('mail', 1));
-    applyDirectly(group, cancelling(mail as TupleId));
+    applyDirectly(group, deletingById(mail as TupleId));
   }
   t.false(group.leader?.hasSlices);
 });
@@ -322,7 +322,7 @@ test('a waiting take gets a job of a large backlog whose turn comes during its s
     finish(group);
     ask({ claim }, 2);
     for (let turn = 0; turn < turns; turn += 1) group.commit();
-    applyDirectly(group, cancelling(firsts[0] as TupleId));
+    applyDirectly(group, deletingById(firsts[0] as TupleId));
     finish(group);
     t.is(handed(group.take('result')[1]).length, 1, `after ${turns} turns`);
   }

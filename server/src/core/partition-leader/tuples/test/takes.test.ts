@@ -789,7 +789,7 @@ test('an idle partition logs its clock, so that a restart does not take it for a
   t.deepEqual(group.proposed, [{ kind: 'expire', tuples: [] }]);
 });
 
-test('a cancel by id removes an offered tuple, and accepting its offer is a MISS', (t) => {
+test('a delete by id removes an offered tuple, and accepting its offer is a MISS', (t) => {
   const group = newGroup();
   const op = operation(withSession(group), 1);
   const [tuple = 0] = put(group, newTuple('job', 1));

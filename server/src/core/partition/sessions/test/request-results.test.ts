@@ -255,7 +255,7 @@ test('a replica with a snapshot forgets the same results as the others', (t) => 
   }
 });
 
-test('renewals, cancels and commits are remembered like writes', (t) => {
+test('renewals, deletes and commits are remembered like writes', (t) => {
   const d = new Driver();
   d.defineKey('k');
   const a = d.put(['k', 1, 'a'], { leaseMs: 100 });
