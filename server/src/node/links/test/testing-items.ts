@@ -334,6 +334,7 @@ function reading(prng: Prng): Reading {
     conflicts: prng.below(9),
     changes: several(prng, 0, partChange),
     takes: flag(prng),
+    earlier: several(prng, 0, readId),
   };
 }
 
