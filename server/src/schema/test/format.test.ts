@@ -19,7 +19,7 @@ import { encodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import { packRecord } from '../../node/storage/file-store.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '20 59db0618e6cd14af';
+const pinned = '21 152e4a621d9935da';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {
@@ -74,7 +74,7 @@ function* partitionSamples(): Generator<Uint8Array> {
   });
   driver.know(away);
   driver.hand(op(away, 1), driver.write('handed', { leaseMs: 1_000 }));
-  driver.cancel(driver.write('cancelled'));
+  driver.delete(driver.write('cancelled'));
   const cut = new SnapshotCut(driver.state, driver.level);
   for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) yield chunk.slice();
 }

@@ -3,7 +3,7 @@ import test from 'ava';
 import type { CallId, Term } from '../../../../base/ids.ts';
 import { idleTimestampMs, limits } from '../../../../base/limits.ts';
 import type { SessionOperation } from '../../../../schema/gen/log.ts';
-import { incrementing } from '../../../partition/test/testing-changes.ts';
+import { deletion, incrementing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
   define,
@@ -20,7 +20,6 @@ import {
   type TestingPartition,
   take,
   template,
-  testSpace,
   transaction,
   withSession,
   write,
@@ -790,13 +789,13 @@ test('an idle partition logs its clock, so that a restart does not take it for a
   t.deepEqual(group.proposed, [{ kind: 'expire', tuples: [] }]);
 });
 
-test('a cancel by id removes an offered tuple, and accepting its offer is a MISS', (t) => {
+test('a delete by id removes an offered tuple, and accepting its offer is a MISS', (t) => {
   const group = newGroup();
   const op = operation(withSession(group), 1);
   const [tuple = 0] = put(group, newTuple('job', 1));
   group.receive(1, register(group, op, job));
   const [offer] = group.take('offer');
-  const change = { kind: 'cancel', space: testSpace, tuple: tuple as never } as const;
+  const change = deletion(tuple as never);
   group.receive(2, mutate(group, undefined, change));
   group.receive(1, {
     kind: 'accept',
