@@ -1,185 +1,249 @@
-/** Cancelling tuples in any state, against a real node (semantics 3.14, 5.17 and 5.18). */
+/** Cancelling jobs, with and without onDead (semantics 5.26 and 5.27). */
 import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Claim, t as m, metaOf, TupletError } from '@tuplet/client';
-import { type ClaimTokenInit, SessionService } from '@tuplet/proto/contract';
+import { type Claim, Failure, t as m, metaOf, type Space } from '@tuplet/client';
 import test from 'ava';
-import { methods } from '../gateway/client.ts';
-import { template } from '../router/bench.ts';
-import { advanceUntil, BareSession, ifExists, jobs, shareNodes, startHouse } from './house.ts';
+import { startHouse } from './house.ts';
 
-shareNodes();
+const job = ['job', m.rest] as const;
+const ended = ['ended', m.rest] as const;
+const dead = { states: ['dead'], waitMs: Number.POSITIVE_INFINITY } as const;
+const hourMs = 3_600_000;
+const onFailure = (): void => {};
+const onDead = ([, name]: unknown[], reason: string, claim: Claim<unknown>) => [
+  ['ended', name as string, reason, claim.ending?.cause === 'cancelled', [...claim.steps.keys()]],
+];
 
-const all = { states: ['ready', 'claimed', 'delayed', 'dead'] } as const;
-const job = ['job', m.any] as const;
-
-/** Resolves with the reason when the claim's signal aborts. */
-function aborted({ signal }: Claim<unknown>): Promise<unknown> {
-  return new Promise((resolve) => {
-    if (signal.aborted) resolve(signal.reason);
-    signal.addEventListener('abort', () => resolve(signal.reason));
-  });
-}
-
-function versionOf({ id, token }: Claim<unknown>): ClaimTokenInit {
-  return { tupleId: id, revision: token };
-}
-
-test('`cancel` removes all matching tuples, whatever their state [5.17]', async (t) => {
-  const { client } = await startHouse(t);
-  await client.admin.createSpace('mail');
-  await client.space('mail').define('mail', { key: 1, ordered: true });
-  const space = client.space('mail');
-  const events = space.notify(['job', m.rest], { kinds: ['cancelled'] });
-  await events.ready;
+/** Writes a job in each state in which it can wait. */
+async function writeIdleJobs(space: Space): Promise<void> {
   await space.write(['job', 'failed']);
-  await (await space.claim(job)).fail('no luck');
+  const claim = await space.claim(job);
+  await claim.step('charge', () => 1);
+  await claim.fail('no luck', { retryInMs: hourMs });
+  await space.write(['job', 'delayed'], { delayMs: hourMs });
+  await space.write(['job', 'ready']);
+}
+
+test('a cancelled job that waits goes to onDead at once, and never to its handler [5.26, 5.27]', async (t) => {
+  const { space } = await startHouse(t);
+  await writeIdleJobs(space);
+  t.is(await space.cancel(job, { reason: 'too late' }), 3);
+  t.is(await space.cancel(job, { reason: 'the first reason counts' }), 0);
+  t.is(metaOf(await space.readIfExists(job))?.job?.ending?.reason, 'too late');
+  space.worker(job, () => t.fail(), { onDead });
+  t.deepEqual(await space.takeMany(ended, { min: 3 }), [
+    ['ended', 'failed', 'too late', true, ['charge']],
+    ['ended', 'delayed', 'too late', true, []],
+    ['ended', 'ready', 'too late', true, []],
+  ]);
+  t.is(await space.cancel(job, { reason: 'none is left' }), 0);
+});
+
+test('no other take gets a cancelled job: it is removed, or with steps dead after each redrive [5.26, 5.27]', async (t) => {
+  const { space } = await startHouse(t);
   await space.write(['job', 'dead']);
   await (await space.claim(job)).fail('no luck', { retry: false });
-  await space.write(['job', 'claimed']);
-  const claim = await space.claim(job);
-  await space.write(['job', 'delayed'], { delayMs: 60_000 });
-  await space.write(['job', 'ready']);
-  await space.writeMany([1, 2, 3].map((n) => ['mail', 'ann', n]));
-  t.is(await space.delete(['job', m.string], { states: ['dead'] }), 1);
-  t.is(await space.delete(['job', m.string]), 4);
-  t.is(await space.delete(['job', m.string]), 0);
-  t.is(await space.delete(['mail', 'ann', m.atLeast(2)]), 2, 'also those that wait for their turn');
-  t.deepEqual(await space.readMany([m.rest], all), [['mail', 'ann', 1]]);
-  t.like(await t.throwsAsync(claim.complete([['result']])), { reason: 'CLAIM_LOST' });
-  t.is(await space.count(undefined, all), 1);
-  const names = new Set<unknown>();
-  for await (const { tuple } of events) if (names.add(tuple[1]).size === 5) break;
-  t.deepEqual([...names].sort(), ['claimed', 'dead', 'delayed', 'failed', 'ready']);
-});
-
-test('a worker stops at once if its tuple is cancelled, and reports no failure [5.17, 5.18]', async (t) => {
-  const { space, sdkClient } = await startHouse(t);
-  const other = await sdkClient();
-  const reasons: unknown[] = [];
-  const worker = other.space('jobs').worker(
-    job,
-    async (_, claim) => {
-      await space.write(['started']);
-      reasons.push(await aborted(claim));
-      claim.signal.throwIfAborted();
-    },
-    { onFailure: (error) => t.fail(String(error)) },
-  );
-  for (const reason of ['the order was withdrawn', undefined]) {
-    await space.write(['job', 1]);
-    await space.take(['started']);
-    t.is(await space.delete(job, reason === undefined ? {} : { reason }), 1);
+  await writeIdleJobs(space);
+  t.is(await space.cancel(job, { reason: 'too late' }), 4);
+  t.is(await space.count(['job', 'dead']), 0, 'no take would find it');
+  const takes = [
+    () => space.takeMany(job),
+    () => space.takeMany([m.rest]),
+    async () => (await space.claimMany(job, { limit: 10, waitMs: 0 })).map(({ tuple }) => tuple),
+  ];
+  const unclaimed = { states: ['ready', 'delayed', 'dead'] } as const;
+  const killed = { state: 'dead', job: { reasons: ['no luck', 'too late'] } };
+  for (const [at, take] of takes.entries()) {
+    await space.write(['job', at]);
+    t.deepEqual(await take(), [['job', at]]);
+    t.deepEqual(await space.readMany(job, unclaimed), [['job', 'failed']]);
+    const isClaim = take === takes.at(-1);
+    t.like(metaOf(await space.readIfExists(job)), isClaim ? killed : { state: 'ready' });
   }
-  // The worker is free for the next tuple only after it has stopped.
-  await space.write(['job', 2]);
-  await space.take(['started']);
-  await space.delete(job);
-  await worker.close();
-  t.like(reasons, [
-    { reason: 'TUPLE_DELETED', message: 'the order was withdrawn' },
-    { reason: 'TUPLE_DELETED', message: 'the tuple was cancelled' },
-    { reason: 'TUPLE_DELETED' },
-  ]);
-  t.true(reasons.every((reason) => reason instanceof TupletError));
-  t.is(await space.count(undefined, all), 0);
+  t.is(await space.jobs.redrive(job), 1);
+  t.deepEqual(await space.claimMany(job), []);
+  t.is(await space.jobs.redrive(job), 1);
+  space.worker(job, () => t.fail(), { onDead });
+  t.deepEqual(await space.take(ended), ['ended', 'failed', 'too late', true, ['charge']]);
 });
 
-test('a handler that ignores the cancellation writes nothing, and has not failed [5.17]', async (t) => {
+test('a handler learns of a cancel, and its job ends whatever it returns [5.18, 5.26]', async (t) => {
   const { space } = await startHouse(t);
-  await space.write(['job', 1]);
-  const worker = space.worker(
-    job,
-    async () => {
-      await space.delete(job, { reason: 'enough' });
-      return [['result']];
+  const ways: Record<string, (claim: Claim<unknown>) => Promise<unknown>> = {
+    throws: async ({ signal }) => pause(hourMs, undefined, { signal }),
+    returns: async ({ signal }) => void (await once(signal, 'abort')),
+    polls: async (claim) => {
+      while (!claim.signal.aborted) await pause(5);
     },
-    { onFailure: (error) => t.fail(String(error)) },
+    completes: async ({ signal }) => {
+      await once(signal, 'abort');
+      return [['ended', signal.reason instanceof Failure && signal.reason.message]];
+    },
+  };
+  const errors: unknown[] = [];
+  for (const options of [{}, { onDead }]) {
+    const handler = async ([, way]: unknown[], claim: Claim<unknown>): Promise<never> => {
+      await claim.step('charge', () => 1);
+      const [result] = await Promise.all([
+        ways[way as string]?.(claim),
+        space.cancel(claim, { reason: 'enough' }),
+      ]);
+      return result as never;
+    };
+    const worker = space.worker(job, handler, { ...options, onFailure: (why) => errors.push(why) });
+    for (const way of Object.keys(ways)) {
+      await space.write(['job', way]);
+      if ('onDead' in options)
+        t.deepEqual(await space.take(ended), ['ended', way, 'enough', true, ['charge']]);
+      else t.deepEqual(metaOf(await space.read(['job', way], dead))?.job?.reasons, ['enough']);
+    }
+    await worker.close();
+    await space.delete(job);
+    t.is(await space.count(), 0);
+  }
+  t.deepEqual(errors, []);
+});
+
+test('after a cancel, a handler that notices nothing writes no results [5.26]', async (t) => {
+  const { space } = await startHouse(t);
+  const events = space.notify(job, { kinds: ['completed', 'cancelled'] });
+  await events.ready;
+  await space.write(['job', 1]);
+  space.worker(
+    job,
+    (_, claim) => space.cancel(claim, { reason: 'enough' }).then(() => [['next']]),
+    {
+      onDead,
+    },
   );
-  while ((await space.count(undefined, all)) > 0) await new Promise(setImmediate);
+  t.deepEqual(await space.take(ended), ['ended', 1, 'enough', true, []]);
+  t.is(await space.count(), 0);
+  t.like((await events.next()).value, { kind: 'cancelled', outcome: 'cancelled' });
+});
+
+test('a job that is cancelled while it waits for its batch goes to onDead [5.25, 5.27]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['job', 1]);
+  space.worker(job, (jobs) => jobs.map(([, number]) => [['ended', number as number]]), {
+    batch: 2,
+    batchWaitMs: hourMs,
+    onDead,
+  });
+  await space.read(job, { ...dead, states: ['claimed'] });
+  await space.cancel(job, { reason: 'enough' });
+  await space.write(['job', 2]);
+  t.deepEqual(await space.take(['ended', 1, m.rest]), ['ended', 1, 'enough', true, []]);
+  t.deepEqual(await space.take(ended), ['ended', 2]);
+});
+
+test('a claim that is cancelled still learns that its tuple is deleted [5.17, 5.18]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['job']);
+  const claim = await space.claim(job);
+  await Promise.all([once(claim.signal, 'abort'), space.cancel(claim, { reason: 'please' })]);
+  t.false(claim.isLost);
+  t.is(await space.delete(claim, { reason: 'it hangs' }), 1);
+  // A worker frees the slot of a handler that hangs only if its claim is lost.
+  while (!claim.isLost) await pause(20);
+  await t.throwsAsync(claim.complete(), { message: /: it hangs$/ });
+});
+
+test('a handler that is cancelled and then deleted has not failed [5.17, 5.26]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['job']);
+  const errors: unknown[] = [];
+  const handler = async (_: unknown, claim: Claim<unknown>) => {
+    await Promise.all([once(claim.signal, 'abort'), space.cancel(claim, { reason: 'please' })]);
+    await space.delete(claim);
+    await space.write(['ended']);
+    return [['result']];
+  };
+  const worker = space.worker(job, handler, { onFailure: (why) => errors.push(why) });
+  await space.take(ended);
   await worker.close();
-  t.is(await space.count(undefined, all), 0);
+  t.deepEqual(errors, []);
 });
 
-test('the error of a lost claim says that the tuple was cancelled, and why [5.18]', async (t) => {
+test('after cancel has resolved, no step begins, and onDead is not interrupted [5.27]', async (t) => {
   const { space } = await startHouse(t);
   await space.write(['job', 1]);
-  const claim = await space.claim(job);
-  await space.delete(job, { reason: 'enough' });
-  const error = await t.throwsAsync(claim.complete());
-  t.like(error, { reason: 'CLAIM_LOST', cause: { reason: 'TUPLE_DELETED', message: 'enough' } });
-  t.regex(error?.message ?? '', /^complete: the tuple was cancelled: enough$/);
-  t.like(claim.signal.reason, { message: 'enough' });
+  const handler = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
+    await claim.step('charge', () => space.cancel(job, { reason: 'cancelled' }));
+    await claim.step('ship', () => t.fail());
+  };
+  space.worker(job, handler, {
+    onDead: async (tuple, reason, claim) => {
+      await claim.step('refund', () => space.cancel(job, { reason: 'again' }));
+      t.false(claim.signal.aborted);
+      return onDead(tuple, reason, claim);
+    },
+  });
+  t.deepEqual(await space.take(ended), ['ended', 1, 'cancelled', true, ['charge']]);
 });
 
-test('`cancel` also accepts a single tuple, and then says whether it existed [3.14, 5.17]', async (t) => {
+test('a job that is cancelled during its claim returns without a pause, but onDead has pauses [5.26]', async (t) => {
   const { space } = await startHouse(t);
-  const first = await space.write(['job', 1]);
-  await space.write(['job', 1]);
+  const written = await space.write(['job']);
   const claim = await space.claim(job);
-  t.is(claim.id, first.id);
-  t.is(await space.delete(first), true);
-  t.is(await space.delete(first), false);
-  t.is(await space.delete(first.id, { reason: 'again' }), false);
-  t.like(await t.throwsAsync(claim.complete()), { reason: 'CLAIM_LOST' });
-  await space.write(['job', 1]);
-  const read = (await space.readIfExists(job)) ?? [];
-  t.is(await space.delete(read), true, 'only this one, although the other is equal');
-  t.is(await space.count(job), 1);
-  const taken = await space.take(job);
-  t.is(await space.delete(taken), false);
-  t.is<unknown, unknown>(await space.delete([...taken]), 0, 'a copy is a template');
+  t.is(await space.cancel(written, { reason: '' }), 1);
+  await claim.fail('no luck', { retryInMs: hourMs });
+  t.like(metaOf(await space.readIfExists(job)), {
+    job: { ending: { reason: 'the job was cancelled' } },
+  });
+  space.worker(job, () => t.fail(), {
+    onFailure,
+    onDead: () => Promise.reject(new Failure('no refund yet', { retryInMs: hourMs })),
+  });
+  const waiting = await space.read(job, { ...dead, states: ['delayed'] });
+  t.deepEqual(metaOf(waiting)?.job?.reasons, ['no luck', 'no refund yet']);
 });
 
-test('without `claim`, Cancel leaves a claimed tuple to its worker [3.14]', async (t) => {
-  const { bare, space } = await startHouse(t);
-  const { id: tupleId } = await space.write(['job', 1]);
-  const claim = await space.claim(job);
-  t.false((await bare.call(methods.cancel, { space: jobs, tupleId })).cancelled);
-  const reason = 'x'.repeat(600);
-  const watching = bare.failure(methods.watchClaim, { space: jobs, claim: versionOf(claim) });
-  t.true((await bare.call(methods.cancel, { space: jobs, tupleId, force: { reason } })).cancelled);
-  t.like(await watching, { reason: 'TUPLE_DELETED', message: 'x'.repeat(500) });
+test('a cancelled job keeps its turn in an ordered key, but not its delay [5.26, 7.10]', async (t) => {
+  const { client } = await startHouse(t);
+  await client.admin.createSpace('ordered');
+  await client.space('ordered').define('job', { key: 2, ordered: true });
+  const space = client.space('ordered');
+  await space.write(['job', 1, 'ann']);
+  await space.write(['job', 2, 'ann'], { delayMs: hourMs });
+  await space.write(['job', 3, 'ann']);
+  t.is(await space.cancel(['job', 2, m.any], { reason: 'enough' }), 1);
+  space.worker(job, ([, number]) => [['ended', number as number]], { onDead });
+  t.deepEqual(
+    (await space.takeMany(ended, { min: 3 })).map((tuple) => tuple.slice(1, 3)),
+    [[1], [2, 'enough'], [3]],
+  );
 });
 
-test('WatchClaim waits until a claim has ended [5.18]', async (t) => {
-  const { bare, client, node, space } = await startHouse(t);
-  await space.write(['job', 1]);
-  const first = await space.claim(job);
-  const request = { space: jobs, claim: versionOf(first) };
-  t.deepEqual(await bare.call(methods.watchClaim, { ...request, wait: ifExists }), {});
-  const short = bare.call(methods.watchClaim, { ...request, wait: { seconds: 1 } });
-  t.deepEqual(await advanceUntil(node, short), {}, 'the wait ends before the claim');
-  const released = bare.failure(methods.watchClaim, request);
-  await first.release();
-  t.is((await released).reason, 'CLAIM_LOST');
-  t.is((await bare.failure(methods.watchClaim, request)).reason, 'CLAIM_LOST');
-  const second = await space.claim(job, { claimTimeoutMs: 60_000 });
-  const late = bare.failure(methods.watchClaim, { space: jobs, claim: versionOf(second) });
-  await node.advance(60_200);
-  t.is((await late).reason, 'CLAIM_LOST');
-  await client.admin.createSpace('other');
-  const third = await space.claim(job);
-  const elsewhere = { space: 'other', claim: versionOf(third) };
-  await space.delete(job, { reason: 'a secret' });
-  t.is((await bare.failure(methods.watchClaim, elsewhere)).reason, 'CLAIM_LOST');
+test('cancel reaches more jobs than one read returns [5.26]', async (t) => {
+  const { space } = await startHouse(t);
+  for (const part of [0, 600])
+    await space.writeMany(Array.from({ length: 600 }, (_, at) => ['job', part + at]));
+  t.is(await space.cancel(['job', m.atLeast(1)], { reason: 'enough' }), 1_199);
+  await t.throwsAsync(space.cancel(job, { reason: 1 as never }), {
+    message: /reason must be a string/,
+  });
+  t.deepEqual(await space.takeMany(job), [['job', 0]]);
+  t.is(await space.takeIfExists(job), undefined);
+  t.is(await space.count(job), 0);
 });
 
-test('cancels that wait in one space do not keep out those of another [5.29]', async (t) => {
-  const { bare, client, space } = await startHouse(t);
-  await space.write(['account', 5]);
-  // A tuple that is taken and not acknowledged makes them wait.
-  const session = await BareSession.open(bare);
-  const take = { space: jobs, template: template('account', 5), operation: session.operation(1) };
-  await bare.call(methods.take, take);
-  const cancels = Array.from({ length: 256 }, () => space.delete([m.any, 5]));
-  await client.admin.createSpace('other');
-  t.is(await client.space('other').cancel([m.rest], { timeoutMs: 30_000 }), 0);
-  await bare.call(SessionService.methods.closeSession, { sessionId: session.id });
-  await Promise.all(cancels);
+test('a running job can be cancelled or deleted by its id after its lease has ended [3.25, 5.17, 5.26]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany([['late'], ['late']], { leaseMs: 1_000 });
+  const [cancelled, deleted] = [await space.claim(['late']), await space.claim(['late'])];
+  await node.advance(2_000);
+  t.deepEqual(
+    [
+      await space.cancel(cancelled.id, { reason: 'enough' }),
+      await space.delete({ id: deleted.id }),
+    ],
+    [1, 1],
+  );
+  for (const claim of [cancelled, deleted]) await t.throwsAsync(claim.complete([['done']]));
+  t.is(await space.count(['done']), 0);
 });
 
-test('the reasons of stops are cut off if they exceed the budget of their space [10.10]', async (t) => {
+test('the reasons of cancels are cut off if they exceed the budget of their space [10.10]', async (t) => {
   const { client } = await startHouse(t);
   await client.admin.createSpace('small', { maxBytes: 1e6 });
   const space = client.space('small');
@@ -193,42 +257,4 @@ test('the reasons of stops are cut off if they exceed the budget of their space 
   for (const number of [1, 2, 3])
     reasons.push(metaOf(await space.readIfExists(['job', number]))?.job?.ending?.reason);
   t.deepEqual(reasons, [reason, `${'x'.repeat(16)}...`, `${'x'.repeat(16)}...`]);
-});
-
-test('a cancel leaves nothing of a pipeline that runs in several partitions [5.29]', async (t) => {
-  const { space } = await startHouse(t);
-  const tags = ['a', 'b', 'c', 'd', 'e'];
-  for (const [at, tag] of tags.entries()) {
-    const next = tags[(at + 1) % tags.length] as string;
-    space.worker([tag, m.int], ([, tenant]) => [[next, tenant]], {
-      concurrency: 8,
-      onFailure() {},
-    });
-  }
-  for (let tenant = 0; tenant < 10; tenant += 1) {
-    await space.writeMany(Array.from({ length: 40 }, () => ['a', tenant]));
-    await space.read(['c', tenant], { waitMs: Number.POSITIVE_INFINITY });
-    t.is(await space.delete([m.string, tenant]), 40);
-    t.is(await space.count([m.string, tenant]), 0);
-  }
-});
-
-test('a worker notices the cancel of a job whose handler hangs without using its signal [5.18]', async (t) => {
-  const { space } = await startHouse(t);
-  await space.write(['job', 1]);
-  const hanging = new AbortController();
-  const claim = await new Promise<Claim<unknown>>((begun) => {
-    space.worker(
-      job,
-      async (_, its) => {
-        begun(its);
-        await once(hanging.signal, 'abort');
-      },
-      { onFailure: () => {} },
-    );
-  });
-  await space.delete(job);
-  while (!claim.isLost) await pause(20);
-  hanging.abort();
-  t.like(claim.signal.reason, { reason: 'TUPLE_DELETED' });
 });

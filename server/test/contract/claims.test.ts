@@ -585,11 +585,11 @@ test('`redrive` can retry one version of a tuple, or only tuples in one state [5
     await (await space.claim(job)).fail('broken', retry ? { retryInMs: 60_000 } : { retry });
   const [first] = await space.readMany(job, { states: ['dead'] });
   const dead = metaOf(first) as TupleMeta;
-  t.is(await space.jobs.redrive(dead), true);
-  t.is(await space.jobs.redrive(dead), false, 'it has changed');
+  t.is(await space.jobs.redrive(dead), 1);
+  t.is(await space.jobs.redrive(dead), 0, 'it has changed');
   const claim = await space.claim(job);
   const [claimed] = await space.readMany(job, { states: ['claimed'] });
-  t.is(await space.jobs.redrive(metaOf(claimed) as TupleMeta), false, 'a worker has it');
+  t.is(await space.jobs.redrive(metaOf(claimed) as TupleMeta), 0, 'a worker has it');
   await claim.complete();
   t.is(await space.jobs.redrive(job, { states: ['delayed'] }), 1);
   t.deepEqual(await space.takeMany(job), [['job', 3]]);

@@ -29,13 +29,12 @@ test('each put replaces the record, and begins the delay again [15.7]', async (t
   t.deepEqual(seen, ['written 1', 'replaced 2', 'ready 2']);
 });
 
-test('a job that does not run starts over without its failures and steps [15.7]', async (t) => {
+test('a job that does not run and has no steps starts over without its failures [15.7]', async (t) => {
   const { space } = await start(t);
   const { id } = await space.put(['index', 'a', 'first'], now);
   for (const end of ['retry', 'die', 'release']) {
     const claim = await space.claim(page);
-    t.deepEqual([claim.id, claim.errors, claim.steps.size], [id, 0, 0]);
-    await claim.step('fetch', () => 1);
+    t.deepEqual([claim.id, claim.errors], [id, 0]);
     await (end === 'release' ? claim.release() : claim.fail('no', { retry: end === 'retry' }));
     await space.put(['index', 'a', end], now);
     t.deepEqual(await space.readMany(page, ready), [['index', 'a', end]]);
@@ -64,12 +63,12 @@ test('a running job cannot overwrite a newer put by returning its own record [15
   await space.write(['index', 'a', 'old']);
   const old = await space.claim(page);
   await space.put(['index', 'a', 'new'], now);
-  t.like(await t.throwsAsync(old.complete([['index', 'a', 'outdated']])), { reason: 'KEY_EXISTS' });
-  t.deepEqual(await space.get('index', 'a'), ['index', 'a', 'new']);
+  await old.complete([['index', 'a', 'outdated']]);
+  t.deepEqual(await space.readMany(page, ready), [['index', 'a', 'new']]);
 });
 
-test('a job with steps is undone before it starts over [15.7]', async (t) => {
-  const { space } = await start(t);
+test('a job with steps is retried and undone with its old tuple before it starts over [15.7]', async (t) => {
+  const { node, space } = await start(t);
   await space.write(['index', 'a', 'old']);
   const runs: string[] = [];
   await using _ = space.worker(
@@ -79,12 +78,13 @@ test('a job with steps is undone before it starts over [15.7]', async (t) => {
       if (name === 'old') throw new Failure('later', { retryInMs: 60_000 });
       return [['done']];
     },
-    { onFailure: () => {}, onDead: ([, , name]) => void runs.push(`undo ${name}`) },
+    { maxErrors: 2, onFailure: () => {}, onDead: ([, , name]) => void runs.push(`undo ${name}`) },
   );
   await space.read(page, { states: ['delayed'], waitMs: 60_000 });
   await space.put(['index', 'a', 'new'], now);
-  await space.take(['done']);
-  t.deepEqual(runs, ['reserve old', 'undo new', 'reserve new']);
+  await node.advance(60_000);
+  await advanceUntil(node, space.take(['done']));
+  t.deepEqual(runs, ['reserve old', 'undo old', 'reserve new']);
 });
 
 test('with maxDelayMs, a job runs although new versions keep coming [15.7]', async (t) => {

@@ -62,7 +62,7 @@ testWithSeats(
     });
     t.is(await space.count(free), 37);
     // The id of a seat is not that of its tuple.
-    t.true(await space.delete((await space.get(Seat, 2)) ?? 0));
+    t.is(await space.delete((await space.get(Seat, 2)) ?? []), 1);
     t.is(await space.get(Seat, 2), undefined);
   },
   2,

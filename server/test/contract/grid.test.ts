@@ -39,12 +39,12 @@ test('put replaces the tuple with its key, which keeps its id [7.4]', async (t) 
     ['user', 1, 'Ann'],
     ['user', 2, 'bob'],
   ]);
-  t.deepEqual([await space.delete('user', 1), await space.delete('user', 1)], [true, false]);
+  t.deepEqual([await space.delete('user', 1), await space.delete('user', 1)], [1, 0]);
   t.is(await space.get('user', 1), undefined);
   const seen: [unknown, string][] = [];
   for await (const { tuple, kind } of events) if (seen.push([tuple?.[1], kind]) === 4) break;
   const kindsOf = (key: number): string[] => seen.flatMap(([id, kind]) => (id === key ? kind : []));
-  t.deepEqual([kindsOf(1), kindsOf(2)], [['written', 'replaced', 'cancelled'], ['written']]);
+  t.deepEqual([kindsOf(1), kindsOf(2)], [['written', 'replaced', 'deleted'], ['written']]);
 });
 
 test('a key can have several fields, or be inside a record [7.3]', async (t) => {
@@ -166,7 +166,7 @@ test('duplicates prevent a unique key, which then changes nothing [7.14]', async
   await t.throwsAsync(space.define('user', { ...byMail, key: 4 }), {
     message: /tuple \["user", 0, 0, "x.* lacks a field/,
   });
-  t.true(await space.delete('user', 0));
+  t.is(await space.delete('user', 0), 1);
   await space.define('user', byMail);
   t.deepEqual(await space.get('user', 0), ['user', 3_999, 0, 'x'.repeat(100)]);
 });
@@ -192,7 +192,7 @@ test('a full space accepts a put that does not make it grow [10.10]', async (t) 
   await space.put(['user', 1, 'a']);
   await space.put(['user', 1, 'b']);
   t.like(await t.throwsAsync(space.put(['user', 2])), { reason: 'SPACE_FULL' });
-  t.true(await space.delete('user', 1));
+  t.is(await space.delete('user', 1), 1);
 });
 
 for (const count of [20, 3_000])
@@ -334,7 +334,7 @@ test('a job whose `onDead` has failed keeps its key [7.3]', async (t) => {
   await space.read(users, { states: ['dead'], waitMs: 60_000 });
   await worker.close();
   t.like(await t.throwsAsync(space.write(['user', 1, 'new'])), { reason: 'KEY_EXISTS' });
-  t.true(await space.delete('user', 1));
+  t.is(await space.delete('user', 1), 1);
   await space.write(['user', 1, 'new']);
 });
 
@@ -379,5 +379,5 @@ test('a key can be nested as deep as any value [7.3]', async (t) => {
   const key = JSON.parse(`${'['.repeat(16)}1${']'.repeat(16)}`);
   await space.put(['user', key]);
   t.deepEqual(await space.get('user', key), ['user', key]);
-  t.true(await space.delete('user', key));
+  t.is(await space.delete('user', key), 1);
 });

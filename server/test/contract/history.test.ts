@@ -142,7 +142,7 @@ test('jobs can be removed from a history, wherever their blocks are [13.9]', asy
 test('each way in which a job can end is recorded once [13.2]', async (t) => {
   const { node, shop } = await startShop(t);
   await shop.writeMany(
-    ['taken', 'dead', 'failed', 'stopped', 'cancelled'].map((is) => ['job', is]),
+    ['taken', 'dead', 'failed', 'cancelled', 'deleted'].map((is) => ['job', is]),
   );
   await shop.write(['job', 'expired'], { leaseMs: 1_000 });
   await shop.define('page', { key: 1, unique: true });
@@ -155,12 +155,12 @@ test('each way in which a job can end is recorded once [13.2]', async (t) => {
   await (await shop.claim(['job', 'dead'])).fail('no stock', { retry: false });
   await shop.jobs.redrive(['job', 'dead']);
   await (await shop.claim(['job', 'dead'])).complete();
-  await shop.delete(['job', 'cancelled'], { reason: 'not needed' });
-  await shop.cancel(['job', 'stopped'], { reason: 'the customer has left' });
+  await shop.delete(['job', 'deleted'], { reason: 'not needed' });
+  await shop.cancel(['job', 'cancelled'], { reason: 'the customer has left' });
   const fail = (): never => {
     throw new Error('declined');
   };
-  const worker = shop.worker(['job', f.oneOf('failed', 'stopped')], fail, {
+  const worker = shop.worker(['job', f.oneOf('failed', 'cancelled')], fail, {
     maxErrors: 1,
     onDead: () => [['undone']],
   });
@@ -171,14 +171,14 @@ test('each way in which a job can end is recorded once [13.2]', async (t) => {
       `${tuple[1]} ${outcome} ${reason.split('\n')[0]} ${attempts.length}`,
   );
   t.deepEqual(texts.sort(), [
-    '1 cancelled a client has deleted its key 0',
+    '1 deleted a client has deleted its key 0',
     '2 taken - 0',
-    'cancelled cancelled not needed 0',
+    'cancelled cancelled the customer has left 1',
     'dead completed - 2',
     'dead dead no stock 1',
+    'deleted deleted not needed 0',
     'expired expired - 0',
     'failed failed declined 2',
-    'stopped stopped the customer has left 1',
     'taken taken - 0',
   ]);
   t.deepEqual(await numbersIn(shop, { outcomes: ['expired'] }), ['expired']);

@@ -240,7 +240,9 @@ test('a deadline stops a running handler, and without onDead the job is dead [5.
 test('a job that misses its deadline while it is ready is late, whatever finds it next [5.24]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.define('job', { key: 1, unique: true });
-  await space.writeMany(['taken', 'stopped', 'replaced', 'transacted'].map((how) => ['job', how]));
+  await space.writeMany(
+    ['taken', 'cancelled', 'replaced', 'transacted'].map((how) => ['job', how]),
+  );
   const [isHeld, hold] = event();
   const release = async (_: unknown, claims: readonly Claim<unknown>[]): Promise<void> => {
     void first.close();
@@ -251,7 +253,7 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
   await isHeld;
   await node.advance(61_000);
   t.is(await space.takeIfExists(['job', 'taken']), undefined);
-  await space.cancel(['job', 'stopped'], { reason: 'enough' });
+  await space.cancel(['job', 'cancelled'], { reason: 'enough' });
   t.is(await space.transact((tx) => tx.takeIfExists(['job', 'transacted'])), undefined);
   await space.put(['job', 'replaced']);
   space.worker(job, () => {}, { onDead: (_, __, { ending }) => [['ended', ending?.cause ?? '']] });

@@ -22,7 +22,13 @@ async function contentsOf(space: Space): Promise<Map<number, unknown>> {
   return contents;
 }
 
-const removals: ReadonlySet<string> = new Set(['taken', 'expired', 'cancelled', 'completed']);
+const removals: ReadonlySet<string> = new Set([
+  'taken',
+  'expired',
+  'deleted',
+  'cancelled',
+  'completed',
+]);
 
 test('a stream begins with the tuples in all states except handed, and then reports that it is synced [8.11]', async (t) => {
   const { bare, space } = await startHouse(t);

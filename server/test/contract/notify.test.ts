@@ -8,7 +8,7 @@ import { methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import { BareSession, fromNow, ifExists, jobs, startHouse } from './house.ts';
 
-const { WRITTEN, TAKEN, RETURNED, REPLACED, EXPIRED, CANCELLED } = EventKind;
+const { WRITTEN, TAKEN, RETURNED, REPLACED, EXPIRED, DELETED } = EventKind;
 
 /** Reads the first `count` events. */
 async function first<Event>(events: AsyncIterable<Event>, count: number): Promise<Event[]> {
@@ -33,7 +33,7 @@ test('every kind of event is reported with its tuple, and only for matching tupl
   await bare.call(contract.SessionService.methods.closeSession, { sessionId: session.id });
   await space.increment(['job', 1], 1);
   await space.renew(id, 3_000);
-  await space.delete((await space.write(['job', 3])).id);
+  await space.delete(await space.write(['job', 3]));
   await node.advance(3_200);
   await stream.until(() => stream.events.length === 7);
   const seen = stream.events.map(({ kind, stored: of }) => [kind, Buffer.from(of?.tuple ?? [])]);
@@ -44,7 +44,7 @@ test('every kind of event is reported with its tuple, and only for matching tupl
     [RETURNED, of(1)],
     [REPLACED, of(2)],
     [WRITTEN, of(3)],
-    [CANCELLED, of(3)],
+    [DELETED, of(3)],
     [EXPIRED, of(2)],
   ]);
   stream.stream.cancel();

@@ -238,10 +238,10 @@ both('competing takes of several tuples get each one once [3.5]', async (t, bed)
 });
 
 /** Starts a job that waits for six items with the value 7, and writes their keys as its result. */
-async function join(space: Space, timeoutMs = 3_600_000): Promise<AsyncDisposable> {
+async function join(space: Space, waitMs = 3_600_000): Promise<AsyncDisposable> {
   await space.write(['parent']);
   return space.worker(['parent'], async (_, claim) => {
-    const parts = await claim.waitFor('parts', ['item', m.int, 7], { count: 6, waitMs: timeoutMs });
+    const parts = await claim.waitFor('parts', ['item', m.int, 7], { count: 6, waitMs });
     return [['joined', keysOf(parts ?? [])]];
   });
 }
@@ -496,7 +496,7 @@ both('a later definition limits the rate, and another lifts it [7.9]', async (t,
   );
 });
 
-both('a stopped job does not block its ordered key for a list [5.27]', async (t, bed) => {
+both('a cancelled job does not block its ordered key for a list [5.27]', async (t, bed) => {
   const { space } = bed;
   await space.define('job', { key: 1, ordered: true });
   await bed.spread('job');
@@ -526,7 +526,7 @@ both('a list that waits through a split ends on time, with nothing [3.19]', asyn
   t.deepEqual((await advanceUntil(bed.node, reading)).found, []);
 });
 
-test('a cancel with a wrong field removes nothing in other partitions [7.16]', async (t) => {
+test('a delete with a wrong field removes nothing in other partitions [7.16]', async (t) => {
   const { space } = await startHouse(t);
   await space.define('seat', { fields: { id: m.int } });
   await space.writeMany(numbers(8).map((at) => [`tag ${at}`, at]));

@@ -250,7 +250,7 @@ test('count returns the number of matches without changing anything, pinned or o
   t.true(entries === 0 || changes() > 0, 'no entry, except those of splits and merges');
 });
 
-test('renew extends a lease from now on or forever, and cancel removes the tuple [3.14]', async (t) => {
+test('renew extends a lease from now on or forever, and delete removes the tuple [3.14]', async (t) => {
   const { node, space } = await startHouse(t);
   const { id } = await space.write(['job', 1], { leaseMs: 1_000 });
   await node.advance(800);
@@ -260,9 +260,9 @@ test('renew extends a lease from now on or forever, and cancel removes the tuple
   t.is(renewed?.leaseEnd, undefined);
   await node.advance(60_000);
   t.is(await space.count(), 1);
-  t.true(await space.delete(id));
+  t.is(await space.delete({ id }), 1);
   t.is(await space.count(), 0);
-  t.false(await space.delete(id));
+  t.is(await space.delete({ id }), 0);
   t.is(await space.renew(id, 1_000), undefined);
 });
 

@@ -121,7 +121,9 @@ for (const [thing, resource] of Object.entries(resources)) {
                 for (const tag of id % 2 === 0 ? tags : tags.toReversed())
                   await resource.borrow(tx, tag, amount);
               });
-              await claim.complete((tx) => tags.map((tag) => resource.add(tx, tag, amount)));
+              await claim.complete((tx) => {
+                for (const tag of tags) resource.add(tx, tag, amount);
+              });
               done.push(id);
             },
             { concurrency: 8 },

@@ -125,15 +125,15 @@ test('§3 many tuples can be written, read and taken at once [3.2, 3.6]', async 
   t.deepEqual(await space.takeMany(['many', m.int], { waitMs: 0 }), []);
 });
 
-test('§3 increment, renew and cancel work [3.11, 3.14]', async (t) => {
+test('§3 increment, renew and delete work [3.11, 3.14]', async (t) => {
   const { space } = await start(t);
   await space.write(['counter', 1]);
   t.is(await space.increment(['counter', m.int], 1, 41), 42);
   const current = (await space.readIfExists(['counter', m.int])) ?? [];
   t.is(await space.increment(['none', m.int], 1), undefined);
   t.truthy((await space.renew(current, 60_000))?.leaseEnd);
-  t.true(await space.delete(current));
-  t.false(await space.delete(current));
+  t.is(await space.delete(current), 1);
+  t.is(await space.delete(current), 0);
   t.is(await space.renew(current, 60_000), undefined);
 });
 

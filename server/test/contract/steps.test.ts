@@ -1,5 +1,6 @@
 /** Long work that continues where it stopped: saved progress and steps (semantics 5.20, 5.21 and 15.9). */
 
+import { on } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Claim, float, t as m, metaOf, type Space } from '@tuplet/client';
 import { decodeValue, encodeValue, partitionOfId } from '@tuplet/proto';
@@ -239,24 +240,23 @@ test('a job is dead if its handler does not await a step, and the process contin
     t.regex(metaOf(await isDead(n))?.job?.reasons.join() ?? '', /await each step/);
 });
 
-test('a handler that does not await a wait is reported, whenever it returns [5.32]', async (t) => {
+test('a handler that does not await a wait is reported, whenever it returns [5.32, 5.35]', async (t) => {
   const { space } = await startHouse(t);
-  const untilWaiting = async (): Promise<void> => {
-    await space.read(['job', 1], { states: ['waiting', 'delayed'], waitMs: 60_000 });
+  await space.write(['job', 0]);
+  const error = await new Promise((onFailure) => {
+    const handle = (_: unknown, claim: Claim) => void claim.waitFor('approval', ['approval', 0]);
+    const worker = space.worker(['job', 0], handle, { onFailure });
+    t.teardown(() => worker.close());
+  });
+  t.regex(String(error), /await each step, sleep and waitFor/);
+  await space.write(['job', 1]);
+  await using _ = space.worker(['job', 1], async (_, claim) => {
+    void claim.waitFor('approval', ['approval', 1]);
+    await space.read(['job', 1], { states: ['waiting'], waitMs: 60_000 });
     await space.count();
-  };
-  for (const [n, work] of [() => undefined, untilWaiting].entries()) {
-    await space.write(['job', n]);
-    const error = await new Promise((onFailure) => {
-      const handle = (_: unknown, claim: Claim) => {
-        void claim.waitFor('approval', ['approval', n]);
-        return work();
-      };
-      const worker = space.worker(['job', n], handle, { onFailure });
-      t.teardown(() => worker.close());
-    });
-    t.regex(String(error), /await each step, sleep and waitFor/);
-  }
+  });
+  for await (const [warning] of on(process, 'warning'))
+    if (/has continued after its job began to wait/.test(warning.message)) break;
 });
 
 test('parallel steps can store 256 KiB together, and a later one replaces its name [5.20]', async (t) => {

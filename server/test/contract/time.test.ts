@@ -111,7 +111,7 @@ test('snapshots contain results and closed operations [4.11]', (t) => {
   loaded.timestampMs = d.timestampMs;
   t.deepEqual(taken(loaded.hand(op(away, 1), a)), ['a'], 'the take has its result');
   t.is(taken(loaded.hand(op(away, 2), a)), 'closed');
-  t.deepEqual(loaded.delete(b, op(away, 3)), cancelled, 'the change has its result');
+  t.deepEqual(loaded.cancel(b, op(away, 3)), cancelled, 'the change has its result');
   loaded.end(away);
   t.deepEqual(loaded.ready(), ['a', 'c']);
 });
@@ -147,7 +147,7 @@ test('an expired tuple never reappears, whatever happens [4.25, 4.27]', async (t
   const { id } = await space.write(['job', 1], { leaseMs: 2_000 });
   await node.advance(2_100);
   t.is(await space.renew(id, 60_000), undefined);
-  t.false(await space.delete(id));
+  t.is(await space.delete({ id }), 0);
   t.is(await space.transact((tx) => tx.readIfExists(['job', m.int])), undefined);
   t.is(await space.increment(['job', m.int], 1), undefined);
   t.is(await space.takeIfExists(['job', m.int]), undefined);

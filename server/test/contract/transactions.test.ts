@@ -254,9 +254,9 @@ testInLayouts(
     const kinds: string[] = [];
     for await (const { kind } of events) {
       if (kind !== 'claimed' && kind !== 'completed') kinds.push(kind);
-      if (kind === 'cancelled') break;
+      if (kind === 'deleted') break;
     }
-    t.deepEqual(kinds, [...ways.map(() => 'replaced'), 'cancelled']);
+    t.deepEqual(kinds, [...ways.map(() => 'replaced'), 'deleted']);
   },
 );
 
@@ -416,7 +416,7 @@ testInLayouts(
       tx.put(['record', 1, amountOf(await tx.get('record', 1)) + 1]);
       // For the server, this is like an earlier copy of the same commit whose answer was lost.
       await other.put(['record', 1, 1]);
-      await other.delete(claim.id);
+      await other.delete(claim);
     });
     t.deepEqual([(await errorOf(t, completion)).reason, runs], ['CLAIM_LOST', 1]);
   },

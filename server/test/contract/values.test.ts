@@ -316,5 +316,5 @@ test('a list of more than a mebibyte works as a key and in a template [1.9, 1.19
   await space.define('vector', { key: 1, unique: true });
   t.is(await space.count(['vector', list]), 1);
   t.is(await space.get('vector', list.with(-1, 0)), undefined);
-  t.true(await space.delete('vector', list));
+  t.is(await space.delete('vector', list), 1);
 });

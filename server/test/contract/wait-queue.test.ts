@@ -18,7 +18,7 @@ shareNodes(60);
 
 /** Why a situation makes no sense for some ways. */
 const exemptions = {
-  'a call has no definition and no job to stop': (way) => !way.isJob,
+  'a call has no definition and no job to cancel': (way) => !way.isJob,
   'no definition holds a record back': (way) => way.thing === 'counter',
   'a record is in one partition': (way) => way.thing === 'counter',
   'a single node has no failover': () => setup.startsWith('one-'),
@@ -126,7 +126,7 @@ const situations: readonly Situation[] = [
   },
   {
     title: 'an older job comes first, even if it began to wait later',
-    except: ['a call has no definition and no job to stop'],
+    except: ['a call has no definition and no job to cancel'],
     async run(t, market) {
       await market.start('older', { delayMs: 2_000 });
       await market.advance(20);
@@ -274,7 +274,7 @@ const situations: readonly Situation[] = [
       await market.join('small');
       await market.settle();
       t.deepEqual(market.served, []);
-      await market.delete('large');
+      await market.remove('large');
       await market.untilServed(1);
       t.deepEqual(market.served, ['small']);
     },
@@ -297,7 +297,7 @@ const situations: readonly Situation[] = [
     jobs: { fair: true },
     // Each partition counts its own turns.
     supply: { split: false },
-    except: ['a call has no definition and no job to stop'],
+    except: ['a call has no definition and no job to cancel'],
     async run(t, market) {
       await market.joinAll(['a1', 'a2', 'a3'], { key: 'a' });
       await market.joinAll(['b1', 'b2'], { key: 'b' });
@@ -308,7 +308,7 @@ const situations: readonly Situation[] = [
     title: 'a key with twice the weight gets twice the turns',
     jobs: { fair: true, weights: { b: 2 } },
     supply: { split: false },
-    except: ['a call has no definition and no job to stop'],
+    except: ['a call has no definition and no job to cancel'],
     async run(t, market) {
       await market.joinAll(['a1', 'a2', 'a3'], { key: 'a' });
       await market.joinAll(['b1', 'b2', 'b3', 'b4', 'b5'], { key: 'b' });
@@ -319,7 +319,7 @@ const situations: readonly Situation[] = [
   {
     title: 'a waiting job blocks its ordered key, and its follower then has its own age',
     jobs: { ordered: true },
-    except: ['a call has no definition and no job to stop'],
+    except: ['a call has no definition and no job to cancel'],
     async run(t, market) {
       await market.join('a1', { key: 'a' });
       await market.start('a2', { key: 'a' });
@@ -334,7 +334,7 @@ const situations: readonly Situation[] = [
   {
     title: 'waiting jobs use up no limit, and keep their order under one',
     jobs: { concurrency: { total: 1 }, split: false },
-    except: ['a call has no definition and no job to stop'],
+    except: ['a call has no definition and no job to cancel'],
     async run(t, market) {
       await market.joinAll(['first', 'second', 'third']);
       await servesInOrder(t, market, 'first', 'second', 'third');
@@ -402,9 +402,9 @@ const situations: readonly Situation[] = [
     },
   },
 
-  // Stopped jobs
+  // Cancelled jobs
   {
-    title: 'a stopped job is not taken, and does not block its ordered key',
+    title: 'a cancelled job is not taken, and does not block its ordered key',
     supply: { ordered: true },
     except: ['no definition holds a record back'],
     async run(t, market) {
@@ -417,24 +417,24 @@ const situations: readonly Situation[] = [
     },
   },
   {
-    title: 'a stopped job leaves the queue, and takes nothing',
-    except: ['a call has no definition and no job to stop'],
+    title: 'a cancelled job leaves the queue, and takes nothing',
+    except: ['a call has no definition and no job to cancel'],
     async run(t, market) {
-      await market.joinAll(['stopped', 'second', 'third']);
-      await market.stop('stopped');
+      await market.joinAll(['cancelled', 'second', 'third']);
+      await market.cancel('cancelled');
       await servesInOrder(t, market, 'second', 'third');
     },
   },
   {
-    title: 'a job that is stopped in its turn leaves the delivery to the next',
+    title: 'a job that is cancelled in its turn leaves the delivery to the next',
     except: [
-      'a call has no definition and no job to stop',
+      'a call has no definition and no job to cancel',
       'the server serves it without running a function',
     ],
     async run(t, market) {
-      await market.joinAll(['stopped', 'second']);
-      const barrier = await wakeSlowly(market, 'stopped');
-      await market.stop('stopped');
+      await market.joinAll(['cancelled', 'second']);
+      const barrier = await wakeSlowly(market, 'cancelled');
+      await market.cancel('cancelled');
       barrier.open();
       await market.untilServed(1);
       t.deepEqual([market.served, await market.left()], [['second'], 0]);
@@ -471,23 +471,23 @@ const situations: readonly Situation[] = [
     },
   },
 
-  // Cancelled waiters
+  // Removed waiters
   {
-    title: 'cancelled waiters leave the queue, and take nothing',
+    title: 'removed waiters leave the queue, and take nothing',
     async run(t, market) {
       await market.joinAll(['first', 'second', 'third', 'fourth']);
-      await market.delete('first');
-      await market.delete('third');
+      await market.remove('first');
+      await market.remove('third');
       await servesInOrder(t, market, 'second', 'fourth');
     },
   },
   {
-    title: 'a waiter that is cancelled in its turn leaves the delivery to the next',
+    title: 'a waiter that is removed in its turn leaves the delivery to the next',
     except: ['the server serves it without running a function'],
     async run(t, market) {
-      await market.joinAll(['cancelled', 'second']);
-      const barrier = await wakeSlowly(market, 'cancelled');
-      await market.delete('cancelled');
+      await market.joinAll(['removed', 'second']);
+      const barrier = await wakeSlowly(market, 'removed');
+      await market.remove('removed');
       barrier.open();
       await market.untilServed(1);
       t.deepEqual([market.served, await market.left()], [['second'], 0]);

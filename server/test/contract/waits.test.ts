@@ -108,7 +108,7 @@ test('a sleep and a timeout wake the job, which then takes no later match [5.32]
   t.is(await space.count(['part'], { states: ['ready'] }), 2);
 });
 
-test('a stop, a deadline and a cancel end a wait, and its matches stay [5.26, 5.33]', async (t) => {
+test('a cancel, a deadline and a delete end a wait, and its matches stay [5.26, 5.33]', async (t) => {
   const { node, space } = await startHouse(t);
   const handler = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
     await claim.waitFor('answer', ['answer']);
@@ -203,7 +203,7 @@ test('a wait that could not work is an error [5.32]', async (t) => {
 test('a match that is already there wins, however short the wait is [5.32]', async (t) => {
   const { node, client, space } = await startHouse(t);
   await splitTag(client, space.name, 'veto');
-  const limits = [{ timeoutMs: -5 }, { timeoutMs: 0 }, { timeoutMs: 1 }, { until: new Date(0) }];
+  const limits = [{ waitMs: -5 }, { waitMs: 0 }, { waitMs: 1 }, { until: new Date(0) }];
   const ids = Array.from({ length: 24 }, (_, id) => id);
   await space.writeMany(ids.filter((id) => id % 3 > 0).map((id) => ['veto', id, id]));
   await space.writeMany(ids.map((id) => ['order', id]));

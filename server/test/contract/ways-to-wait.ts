@@ -105,10 +105,10 @@ export const ways: readonly Way[] = [
       thing: 'pool',
       amount: count,
       isJob: true,
-      obtain: ({ claim, amount, options: { waitMs: timeoutMs = 3_600_000 } }) =>
+      obtain: ({ claim, amount, options: { waitMs = 3_600_000 } }) =>
         present(claim, 'only a job can wait').waitFor('seats', seats, {
           count: amount,
-          waitMs: timeoutMs,
+          waitMs,
         }),
     }),
   ),
@@ -368,14 +368,14 @@ export class Market {
   }
 
   /** Aborts a call, or removes a job. */
-  async cancel(name: string): Promise<void> {
+  async remove(name: string): Promise<void> {
     const waiter = this.waiter(name);
     waiter.aborter.abort();
     if (waiter.way.isJob) await this.finish(this.space.delete(['order', name, m.rest]));
     await this.advance(0);
   }
 
-  async stop(name: string): Promise<void> {
+  async cancel(name: string): Promise<void> {
     this.waiter(name).aborter.abort();
     await this.finish(this.space.cancel(['order', name, m.rest], { reason: 'withdrawn' }));
   }
@@ -391,7 +391,9 @@ export class Market {
         await waiter.alsoDoes?.(tx);
         return result;
       };
-      return await (claim?.complete(run) ?? space.transact(run, options));
+      if (claim === undefined) return await space.transact(run, options);
+      // A completion would write the tuples that its function returns.
+      return (await claim.complete(async (tx) => ({ result: await run(tx) }))).result;
     };
     const tuples = await way.obtain({ space, amount, options, transact, claim });
     waiter.end = tuples === undefined ? 'timed out' : 'served';

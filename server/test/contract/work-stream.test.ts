@@ -20,7 +20,7 @@ function completed({ claim }: Assignment, ...tuples: Uint8Array[]): ReportInit {
   return { commit: completion(claim, ...tuples) };
 }
 
-test('a job keeps its slot until the worker reports its end, also after a cancel [14.1, 14.5]', async (t) => {
+test('a job keeps its slot until the worker reports its end, also after a delete [14.1, 14.5]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.writeMany(jobs(4));
   const worker = new BareWorker(t, node.address, { concurrency: 2 });
@@ -257,7 +257,7 @@ test('a new stream keeps a job of a queue that has split [14.3]', async (t) => {
   }
 });
 
-test('a job that is stopped or cancelled while it waits for its batch does not run [14.5]', async (t) => {
+test('a job that is cancelled or deleted while it waits for its batch does not run [14.5]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.writeMany(jobs(3));
   const start = { claimOptions: { batch: 4 }, batchWait: { seconds: 3_600 } };

@@ -9,7 +9,7 @@ import { type BareClient, committing, methods } from './client.ts';
 
 /** Each one is stored as `secret-key`, `secret-value` and so on. */
 export const marks: readonly string[] = [
-  ...['tag', 'key', 'value', 'failure', 'cancellation', 'stop', 'step', 'result', 'trace'],
+  ...['tag', 'key', 'value', 'failure', 'deletion', 'cancellation', 'step', 'result', 'trace'],
   ...['history', 'schedule', 'reader', 'waiting', 'wanted', 'definition', 'client'],
 ];
 
@@ -172,15 +172,11 @@ async function fillWithJobs(
   await settle(running, { kind: 'step', value: step });
   const wait = { name: 'approval', template: template('account', 'secret-wanted', any) };
   await settle(await take('secret-value', {}), { kind: 'waitFor', value: wait });
-  const stopped = await take('secret-value', {});
-  await owner.call(methods.cancel, {
-    space,
-    tupleId: stopped.tupleId,
-    stop: { reason: 'secret-stop' },
-  });
-  const cancelled = await take('secret-history', {});
-  const force = { reason: 'secret-cancellation' };
-  await owner.call(methods.cancel, { space, tupleId: cancelled.tupleId, force });
+  const { tupleId } = await take('secret-value', {});
+  await owner.call(methods.cancel, { space, tupleId, reason: 'secret-cancellation' });
+  const deleted = await take('secret-history', {});
+  const deletion = { reason: 'secret-deletion', delete: true };
+  await owner.call(methods.cancel, { space, tupleId: deleted.tupleId, ...deletion });
   for (const final of [true, false]) {
     const failure = { reason: 'secret-failure', final, retryIn: final ? undefined : hour };
     await settle(await take('secret-value', {}), { kind: 'fail', value: failure });

@@ -55,7 +55,7 @@ test('a merge keeps the ids and the keys of tuples, also over a restart [6.17]',
   const { space, partitionCount } = await start(t, { disk: first.node.disk });
   t.is(await partitionCount(), 1);
   for (const [key, id] of ids.entries()) t.is((await space.put(['user', key, 'new'])).id, id);
-  for (const id of ids) t.true(await space.delete(id));
+  for (const id of ids) t.is(await space.delete({ id }), 1);
   t.is(await space.count(), 0);
 });
 
@@ -335,7 +335,7 @@ test('a take of several tuples skips none while their partitions split, with or 
     }
   }));
 
-test('a stop and a cancel count each job once while its partition changes [5.29]', (t) =>
+test('a cancel and a delete count each job once while its partition changes [5.29]', (t) =>
   whileChurning(async (space) => {
     for (const _ of numbers(3)) {
       await space.writeMany(numbers(100).map((key) => ['job', key]));

@@ -64,7 +64,7 @@ test('a split divides the keys of a tag, and each tuple keeps its id [6.17]', as
     numbers(3).map((id) => ['user', id, '']),
   );
   await t.throwsAsync(space.write(['user', 7, 'again']), { message: /key/ });
-  t.true(await space.delete(last.id));
+  t.is(await space.delete({ id: last.id }), 1);
   t.is(await space.get('user', 399), undefined);
 });
 

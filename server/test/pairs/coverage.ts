@@ -19,7 +19,8 @@ const features: Record<string, (moment: Moment) => boolean> = {
     did === 'claim' &&
     model.settings.hasPriority &&
     model.jobs.some((one) => model.state(one) === 'ready' && one.priority < job.priority),
-  'unique keys': ({ did }) => did === 'put' || did === 'putAndPay' || did === 'delete',
+  'unique keys': ({ did }) => did === 'put' || did === 'putAndPay' || did === 'deleteKey',
+  updates: ({ did }) => did === 'update',
   'changed definitions': ({ did }) => did === 'define',
   preferences: ({ job }) => job.isUrgent && job.claim?.prefersUrgent === true,
   delays: ({ job }) => job.isDelayed,
@@ -27,7 +28,8 @@ const features: Record<string, (moment: Moment) => boolean> = {
   steps: ({ did }) => did === 'step',
   waits: ({ job }) => job.wait !== undefined,
   deadlines: ({ job }) => job.ending === 'late',
-  stops: ({ did }) => did === 'stop' || did === 'cancel' || did === 'redrive',
+  cancels: ({ did }) => did === 'cancel' || did === 'delete' || did === 'redrive',
+  'cancels in transactions': ({ did }) => did === 'cancelAndPay' || did === 'cancelAndWrite',
   debouncing: ({ job }) => job.wasDebounced === true,
   'large tuples': ({ job }) => job.isLarge,
   leases: ({ job }) => job.hasLease,

@@ -12,7 +12,7 @@ import {
   t,
 } from '@tuplet/client';
 import { accounts, HeldWorker, type JobTuple, pay } from './held-worker.ts';
-import { type Claim, type Job, Model } from './model.ts';
+import { type Claim, isCancellable, isLeaving, type Job, Model } from './model.ts';
 import type {
   Operation,
   Options,
@@ -130,8 +130,12 @@ class Driver {
         return this.#write(number, operation.version);
       case 'put':
       case 'putAndPay':
-      case 'delete':
+      case 'deleteKey':
         return this.#changeByKey(operation.kind, number, operation.version);
+      case 'cancelAndWrite':
+        return this.#cancelAndWrite(number, operation.version);
+      case 'update':
+        return job && this.#update(number, job, operation.version);
       case 'define':
         return this.#define(number, operation.options);
       case 'signal':
@@ -153,8 +157,9 @@ class Driver {
         // A take that was prepared counts for a rate, even if its transaction fails.
         if (job === undefined || this.model.settings.rate.length > 0) return undefined;
         return this.#transactInVain(number, job.tenant, operation.kind);
-      case 'stop':
       case 'cancel':
+      case 'cancelAndPay':
+      case 'delete':
         return job && this.#end(operation.kind, job, operation.byId);
       case 'redrive':
         return failed && this.#redrive(failed);
@@ -247,6 +252,8 @@ class Driver {
 
   async #write(number: number, version: Version): Promise<Affected> {
     const { model } = this;
+    // The call would wait, and operations run one after the other.
+    if (model.settings.isUnique && model.matches(version).some(isLeaving)) return undefined;
     const write = this.#space.write(
       tupleOf({ ...version, number, revision: number }),
       writeOptions(version),
@@ -259,19 +266,19 @@ class Driver {
   }
 
   async #changeByKey(
-    how: 'put' | 'putAndPay' | 'delete',
+    how: 'put' | 'putAndPay' | 'deleteKey',
     number: number,
     version: Version,
   ): Promise<Affected> {
     const { model } = this;
     const jobs = model.matches(version);
     const [job] = jobs;
-    // The call would wait for the claim, and operations run one after the other.
-    const waits = job?.claim && (how === 'delete' || version.debounces === 'no');
+    const isBusy = job?.claim || jobs.some(isLeaving);
+    const waits = how === 'deleteKey' ? job?.claim : isBusy && version.debounces === 'no';
     if (!model.settings.isUnique || waits) return undefined;
-    if (how === 'delete') {
-      equal(await this.#space.delete('job', [version.tenant, version.page]), job !== undefined);
-      model.cancel(jobs);
+    if (how === 'deleteKey') {
+      equal(await this.#space.delete('job', [version.tenant, version.page]), jobs.length);
+      model.delete(jobs);
       return jobs;
     }
     const tuple = tupleOf({ ...version, number: job?.number ?? number, revision: number });
@@ -286,6 +293,29 @@ class Driver {
     }
     model.put(number, version);
     return model.matches(version);
+  }
+
+  async #cancelAndWrite(number: number, version: Version): Promise<Affected> {
+    const [job] = this.model.matches(version);
+    if (!this.model.settings.isUnique || job === undefined || !isCancellable(job)) return undefined;
+    await this.#space.transact(async (tx) => {
+      equal(await tx.cancel(versionsOf(job)), 1);
+      tx.write(
+        tupleOf({ ...version, number: job.number, revision: number }),
+        writeOptions(version),
+      );
+    });
+    this.model.cancelAndWrite(number, job, version);
+    return [job];
+  }
+
+  async #update(number: number, job: Job, version: Version): Promise<Affected> {
+    if (job.claim !== undefined) return undefined;
+    const [, , , isUrgent, , text, priority] = tupleOf({ ...version, number, revision: number });
+    const template = ['job', job.tenant, job.page, t.bool, job.number, t.string, t.int] as const;
+    ok(await this.#space.update(template, { 3: isUrgent, 5: text, 6: priority }));
+    this.model.update(number, job, version);
+    return [job];
   }
 
   async #define(number: number, options: Options): Promise<Affected> {
@@ -327,7 +357,7 @@ class Driver {
     const expected = jobs
       .toSorted((one, other) => one.number - other.number)
       .map((job) => ({
-        tuple: short(tupleOf(job)),
+        tuple: short(tupleOf(job.input ?? job)),
         ending: job.ending,
         steps: job.steps,
       }));
@@ -355,7 +385,7 @@ class Driver {
     // A job of a batch cannot have a step of its own (5.25).
     if (claim.handled.length > 1) return undefined;
     this.#hasPaid.add(its);
-    // Whether a step that is skipped fails depends on when the worker learns of a stop.
+    // Whether a step that is skipped fails depends on when the worker learns of a cancel.
     const isSkipped = its.steps.has('pay');
     const step = its.transact('pay', (tx) => {
       pay(tx);
@@ -415,9 +445,13 @@ class Driver {
       how === 'backUp' ? backedUp(this.#client, 'jobs') : undefined,
       succeeds(this.#space.transact(change), error),
     ]);
-    const dead = await this.#space.readMany(['job', tenant, t.rest], { states: ['dead'] });
-    const isDead = ({ number }: Job): boolean => dead.some((tuple) => tuple[4] === number);
-    const allowed = model.takeable(tenant, model.jobs.filter(isDead));
+    await this.#read();
+    const hasEnded = (one: Job): boolean => {
+      const meta = this.#meta(one);
+      const hasRestarted = one.restart !== undefined && !meta?.job?.replaced;
+      return meta === undefined || meta.state === 'dead' || hasRestarted;
+    };
+    const allowed = model.takeable(tenant, model.jobs.filter(hasEnded));
     // A failed condition is reported without a check of the job's deadline.
     ok(
       job ? allowed.includes(job) || (error && job.ending) : allowed.length === 0,
@@ -442,18 +476,37 @@ class Driver {
     return isDone ? [job] : model.jobs;
   }
 
-  /** Stops or cancels a job by its id, or all jobs of its page by a template. */
-  async #end(how: 'stop' | 'cancel', job: Job, byId: boolean): Promise<Affected> {
-    const jobs = byId ? [job] : this.model.matches(job);
-    const target = (byId ? this.#meta(job)?.id : versionsOf(job)) as number;
-    const answer =
-      how === 'stop'
-        ? this.#space.cancel(target, { reason: 'enough' })
-        : this.#space.delete(target);
-    const changed = jobs.filter(({ ending }) => how === 'cancel' || ending !== 'stopped');
-    equal(await answer, byId || changed.length);
-    this.model[how](jobs);
-    return jobs;
+  /** Cancels or deletes one job, or all jobs of its page by a template. */
+  async #end(
+    how: 'cancel' | 'cancelAndPay' | 'delete',
+    job: Job,
+    byId: boolean,
+  ): Promise<Affected> {
+    const { model } = this;
+    const jobs = byId ? [job] : model.matches(job);
+    const target = byId ? { id: this.#meta(job)?.id ?? 0 } : versionsOf(job);
+    if (how === 'delete') {
+      equal(await this.#space.delete(target), jobs.length);
+      model.delete(jobs);
+      return jobs;
+    }
+    const count = await (how === 'cancel'
+      ? this.#space.cancel(target, { reason: 'enough' })
+      : this.#space.transact((tx) => {
+          pay(tx);
+          return tx.cancel([
+            'job',
+            job.tenant,
+            job.page,
+            t.bool,
+            byId ? job.number : t.int,
+            t.rest,
+          ]);
+        }));
+    if (how === 'cancelAndPay') model.balance += 1;
+    const changed = model.cancel(jobs);
+    equal(count, changed.length);
+    return changed;
   }
 
   async #redrive(job: Job): Promise<Affected> {

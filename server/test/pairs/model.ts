@@ -23,6 +23,8 @@ export interface Job extends Version {
   leaseEndMs: number;
   /** After a debounced put: how it starts over when it has ended. */
   restart?: { readonly sinceMs: number; readonly dueMs: number } | undefined;
+  /** After a debounced put: the contents that its run has begun with. */
+  input?: Job | undefined;
   wasDebounced?: boolean;
   /** The results of its steps and waits, by name. */
   steps: Record<string, unknown>;
@@ -32,7 +34,7 @@ export interface Job extends Version {
   dueMs?: number | undefined;
   wait?: { readonly name: string; readonly count: number } | undefined;
   deadlineMs?: number | undefined;
-  ending?: 'stopped' | 'late' | 'failed' | undefined;
+  ending?: 'cancelled' | 'late' | 'expired' | 'failed' | undefined;
   isDead: boolean;
   wasTaken: boolean;
   /** Whether it continues after a wait, which a rate does not count. */
@@ -66,7 +68,32 @@ const waits = {
 function fresh(writtenMs: number, dueMs: number) {
   const flags = { isDead: false, wasTaken: false, hadOnDead: false, isResuming: false };
   const none = { claim: undefined, wait: undefined, deadlineMs: undefined, ending: undefined };
-  return { ...flags, ...none, ...noFailures, restart: undefined, steps: {}, writtenMs, dueMs };
+  const run = { restart: undefined, input: undefined, steps: {} };
+  return { ...flags, ...none, ...noFailures, ...run, writtenMs, dueMs };
+}
+
+function hasSteps({ steps }: Job): boolean {
+  return Object.keys(steps).length > 0;
+}
+
+/** Semantics 15.7: whether its run must finish before it starts over. */
+function mustFinish(job: Job): boolean {
+  return job.claim !== undefined || job.ending !== undefined || hasSteps(job);
+}
+
+/** Semantics 5.27. */
+function hasNothingToUndo(job: Job): boolean {
+  return job.ending === 'cancelled' && !job.hadOnDead && !hasSteps(job);
+}
+
+/** Semantics 15.12. */
+export function isCancellable({ ending, restart }: Job): boolean {
+  return ending === undefined || restart !== undefined;
+}
+
+/** Semantics 15.6: whether a write or a put of its key waits until it has gone. */
+export function isLeaving(job: Job): boolean {
+  return !isCancellable(job) && !job.isDead;
 }
 
 export class Model {
@@ -150,14 +177,26 @@ export class Model {
       this.write(number, { ...version, isDelayed });
       return;
     }
+    const old = { ...job };
     Object.assign(job, this.#contents(number, { ...version, isDelayed }));
-    job.wasDebounced ||= debounces !== 'no';
-    if (debounces !== 'no' || job.ending) this.#debounce(job);
-    else if (job.wait === undefined && Object.keys(job.steps).length === 0)
-      Object.assign(job, fresh(this.#nowMs, this.#nowMs));
-    else if (job.wait === undefined) this.#revive(job);
-    else this.#rerun(job);
+    if (debounces === 'no') {
+      if (!version.hasLease) job.leaseEndMs = old.leaseEndMs;
+      this.#rerun(job);
+    } else this.#debounce(job, old);
     this.#settle();
+  }
+
+  /** Semantics 3.12 and 15.6. */
+  update(revision: number, job: Job, { isUrgent, isLarge, priority }: Version): void {
+    Object.assign(job, { revision, isUrgent, isLarge, priority });
+    this.#rerun(job);
+    this.#settle();
+  }
+
+  /** Semantics 15.12. */
+  cancelAndWrite(number: number, job: Job, version: Version): void {
+    this.#interrupt(job, 'cancelled');
+    this.put(number, { ...version, debounces: 'yes' });
   }
 
   #contents(revision: number, version: Version) {
@@ -165,16 +204,18 @@ export class Model {
     return { ...version, revision, leaseEndMs };
   }
 
-  #debounce(job: Job): void {
+  #debounce(job: Job, old: Job): void {
+    job.wasDebounced = true;
     const hasMax = job.debounces === 'withMaxDelay';
     const firstMs =
       job.restart?.sinceMs ?? (job.wasTaken || job.ending ? this.#nowMs : job.writtenMs);
     const sinceMs = hasMax ? firstMs : this.#nowMs;
     const dueMs = this.#nowMs + (job.isDelayed ? times.delayMs : 0);
     job.restart = { sinceMs, dueMs: Math.min(dueMs, hasMax ? sinceMs + times.maxDelayMs : dueMs) };
-    if (job.claim !== undefined) return;
-    this.#return(job);
-    if (job.isDead) this.#revive(job);
+    job.input ??= old;
+    if (!mustFinish(job)) Object.assign(job, fresh(sinceMs, job.restart.dueMs));
+    else if (job.isDead) this.#revive(job);
+    else this.#rerun(job);
   }
 
   signal(number: number, job: Job): void {
@@ -206,11 +247,9 @@ export class Model {
 
   /** Semantics 5.20 and 5.27. `hasRun`: whether the function of the step was called. */
   step(claim: Claim, job: Job, name: string, hasRun: boolean): boolean {
-    const isChecked = claim.handled.includes(job) && (claim.hasOnDead || claim.hasDeadline);
-    // Other workers learn of the end of their work a moment later.
-    const runsLate = hasRun && !isChecked;
-    if (job.claim !== claim) return runsLate;
-    if (name in job.steps || (this.#isInterrupted(job) && !runsLate)) return false;
+    // `onDead` learns of the end of its claim a moment later.
+    if (job.claim !== claim) return hasRun && !claim.handled.includes(job);
+    if (name in job.steps || this.#isInterrupted(job)) return false;
     job.steps[name] = job.number;
     return true;
   }
@@ -224,16 +263,17 @@ export class Model {
   }
 
   /**
-   * Semantics 15.10: the jobs of a tenant that a transaction can take next. The ending ones before them become dead
-   * (5.27). Of keys with equal loads, only the server knows which it has tried: `dead` has those jobs.
+   * Semantics 15.10: the jobs of a tenant that a transaction can take next. The ending ones before them end
+   * (5.27). Of keys with equal loads, only the server knows which it has tried: `ended` has those jobs.
    */
-  takeable(tenant: string, dead: readonly Job[]): Job[] {
-    const isWanted = (job: Job) => job.tenant === tenant && !(job.ending && job.hadOnDead);
+  takeable(tenant: string, ended: readonly Job[]): Job[] {
+    const isWanted = (job: Job) =>
+      job.tenant === tenant && !hasSteps(job) && !(job.ending && job.hadOnDead);
     for (;;) {
       const allowed = this.#next(false, this.jobs.filter(isWanted));
-      const ending = allowed.find((job) => job.ending && dead.includes(job));
+      const ending = allowed.find((job) => job.ending && ended.includes(job));
       if (ending === undefined) return allowed;
-      this.#fail(ending, 'errors', 'never');
+      this.#turnAway(ending);
       this.#settle();
     }
   }
@@ -252,7 +292,7 @@ export class Model {
     }
   }
 
-  /** `aborted`: the jobs whose worker knows that they were stopped. It reports no failure for these. */
+  /** `aborted`: the jobs whose worker knows that they are ending. It reports no failure for these. */
   finish(claim: Claim, outcome: Outcome, aborted: readonly Job[], unfailed: readonly Job[]): void {
     for (const job of this.claimed(claim)) {
       const together = claim.handled.includes(job) ? claim.handled.length : 1;
@@ -282,16 +322,19 @@ export class Model {
     this.#settle();
   }
 
-  stop(jobs: readonly Job[]): void {
-    for (const job of jobs) {
-      job.restart = undefined;
-      this.#end(job, 'stopped');
+  /** Semantics 5.26. Returns the jobs that it has changed. */
+  cancel(jobs: readonly Job[]): Job[] {
+    const changed = jobs.filter(isCancellable);
+    for (const job of changed) {
+      this.#interrupt(job, 'cancelled');
+      if (job.isDead && hasNothingToUndo(job)) this.#finish(job);
     }
     this.#settle();
+    return changed;
   }
 
-  cancel(jobs: readonly Job[]): void {
-    for (const job of jobs) this.#remove(job, 'cancelled');
+  delete(jobs: readonly Job[]): void {
+    for (const job of jobs) this.#remove(job, 'deleted');
     this.#settle();
   }
 
@@ -336,7 +379,7 @@ export class Model {
         Object.assign(job, { claim, wasTaken: true, deadlineMs, hadOnDead: worker.hasOnDead });
         if (!job.isResuming) this.#takes.push({ key: this.#key(job), atMs: this.#nowMs });
       } else if (isReserved(job)) wanted = wanted.filter((other) => other !== job);
-      else this.#fail(job, 'errors', 'never');
+      else this.#turnAway(job);
       this.#settle();
     }
     return claim;
@@ -398,8 +441,17 @@ export class Model {
 
   #complete(job: Job): void {
     this.results.push(job.number);
-    const ended = job.ending === 'stopped' ? 'stopped' : 'failed';
-    const outcome = job.ending === undefined ? 'completed' : ended;
+    this.#finish(job);
+  }
+
+  /** Semantics 5.27: a take that cannot end jobs has found an ending one. */
+  #turnAway(job: Job): void {
+    if (hasNothingToUndo(job)) this.#finish(job);
+    else this.#fail(job, 'errors', 'never');
+  }
+
+  #finish(job: Job): void {
+    const outcome = job.ending === 'late' ? 'failed' : (job.ending ?? 'completed');
     if (job.restart === undefined) this.#remove(job, outcome);
     else {
       this.history.push(`${job.number} ${outcome}`);
@@ -411,7 +463,7 @@ export class Model {
   #wait(job: Job, name: Wait): void {
     const { count, ms } = waits[name];
     const { ending } = job;
-    // A job that was replaced does not wait.
+    // A job that starts over, or whose lease has ended, does not wait.
     if (!this.#return(job) || job.ending !== ending) return;
     Object.assign(job, { wait: { name, count }, dueMs: this.#nowMs + ms, ...noFailures });
     job.isResuming = true;
@@ -435,15 +487,21 @@ export class Model {
 
   /** Ends a claim without completing its job. Returns false if that has expired, or starts over (15.7). */
   #return(job: Job): boolean {
-    const { restart, hadOnDead, ending, steps } = job;
     job.claim = undefined;
-    if (job.leaseEndMs <= this.#nowMs) this.#remove(job, 'expired');
-    else if (restart === undefined) return true;
-    else if (hadOnDead && (ending || Object.keys(steps).length > 0)) {
-      this.#end(job, 'stopped');
-      return true;
-    } else Object.assign(job, fresh(restart.sinceMs, restart.dueMs));
+    if (!this.#survivesLease(job)) return false;
+    if (job.restart === undefined || mustFinish(job)) return true;
+    Object.assign(job, fresh(job.restart.sinceMs, job.restart.dueMs));
     return false;
+  }
+
+  /** Semantics 4.25 and 5.22: applies the end of a lease. Returns whether the job stays. */
+  #survivesLease(job: Job): boolean {
+    if (job.leaseEndMs > this.#nowMs) return true;
+    const stays = job.hadOnDead || hasSteps(job);
+    job.leaseEndMs = Infinity;
+    if (stays) this.#interrupt(job, 'expired');
+    else this.#remove(job, 'expired');
+    return stays;
   }
 
   #revive(job: Job): void {
@@ -457,8 +515,14 @@ export class Model {
     this.#return(job);
   }
 
+  /** Ends a job, and the run that was to follow it. */
+  #interrupt(job: Job, cause: 'cancelled' | 'expired'): void {
+    job.restart = undefined;
+    this.#end(job, cause);
+  }
+
   /** Semantics 5.26 and 5.33. */
-  #end(job: Job, cause: 'stopped' | 'late'): void {
+  #end(job: Job, cause: Job['ending']): void {
     if (job.ending !== undefined) return;
     Object.assign(job, { ending: cause, dueMs: undefined, wait: undefined });
   }
@@ -476,8 +540,7 @@ export class Model {
 
   /** Does all that follows from a change: ends leases, delays and waits. */
   #settle(): void {
-    for (const job of this.jobs)
-      if (job.claim === undefined && job.leaseEndMs <= this.#nowMs) this.#remove(job, 'expired');
+    for (const job of this.jobs) if (job.claim === undefined) this.#survivesLease(job);
     for (const job of this.jobs) if (!this.mayBeSkipped(job)) this.wake(job);
   }
 

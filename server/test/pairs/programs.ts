@@ -74,14 +74,22 @@ export type Outcome = 'complete' | 'completeAndPay' | 'retry' | 'giveUp' | Wait;
 /** A transaction that commits, perhaps during a backup, or one that must fail. */
 export type Transacting = 'transact' | 'backUp' | 'overdraw' | 'exceedQuota' | 'exceedMemory';
 
+/** Changes of a job with a unique key. `cancelAndWrite` is one transaction. */
+type ByKey = 'put' | 'putAndPay' | 'deleteKey' | 'cancelAndWrite';
+
 /** `at` picks one of the running handlers, or one of the jobs. */
 export type Operation =
-  | { readonly kind: 'write' | 'put' | 'putAndPay' | 'delete'; readonly version: Version }
+  | { readonly kind: 'write' | ByKey; readonly version: Version }
+  | { readonly kind: 'update'; readonly at: number; readonly version: Version }
   | { readonly kind: 'define'; readonly options: Options }
   | { readonly kind: 'claim'; readonly worker: WorkerSettings }
   | { readonly kind: 'step' | 'pay' | 'signal' | 'redrive' | Transacting; readonly at: number }
   | { readonly kind: 'finish'; readonly at: number; readonly outcome: Outcome }
-  | { readonly kind: 'stop' | 'cancel'; readonly at: number; readonly byId: boolean }
+  | {
+      readonly kind: 'cancel' | 'cancelAndPay' | 'delete';
+      readonly at: number;
+      readonly byId: boolean;
+    }
   | { readonly kind: 'killWorkers' | 'restartServer' | 'split' };
 
 const { constantFrom: oneOf, record } = fc;
@@ -133,8 +141,12 @@ const operation: fc.Arbitrary<Operation> = fc.oneof(
   { weight: 14, arbitrary: record({ kind: oneOf('write'), version }) },
   {
     weight: 8,
-    arbitrary: record({ kind: oneOf('put', 'put', 'putAndPay', 'putAndPay', 'delete'), version }),
+    arbitrary: record({
+      kind: oneOf('put', 'put', 'putAndPay', 'putAndPay', 'deleteKey', 'cancelAndWrite'),
+      version,
+    }),
   },
+  { weight: 3, arbitrary: record({ kind: oneOf('update'), at, version }) },
   { weight: 1, arbitrary: record({ kind: oneOf('define'), options: record(options) }) },
   { weight: 14, arbitrary: record({ kind: oneOf('claim'), worker }) },
   { weight: 8, arbitrary: record({ kind: oneOf('step', 'step', 'pay'), at }) },
@@ -145,7 +157,14 @@ const operation: fc.Arbitrary<Operation> = fc.oneof(
     arbitrary: record({ kind: oneOf('transact', 'transact', 'overdraw', 'redrive'), at }),
   },
   { weight: 5, arbitrary: record({ kind: oneOf('backUp', 'exceedQuota', 'exceedMemory'), at }) },
-  { weight: 3, arbitrary: record({ kind: oneOf('stop', 'stop', 'cancel'), at, byId: flag }) },
+  {
+    weight: 5,
+    arbitrary: record({
+      kind: oneOf('cancel', 'cancel', 'cancelAndPay', 'cancelAndPay', 'delete'),
+      at,
+      byId: flag,
+    }),
+  },
   {
     weight: 4,
     arbitrary: record({ kind: oneOf('killWorkers', 'killWorkers', 'restartServer', 'split') }),

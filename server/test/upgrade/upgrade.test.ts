@@ -86,7 +86,7 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
   await shop.writeMany([
     ['account', 'a', 10],
     ['account', 'b', 0],
-    ['cancelled', 1],
+    ['deleted', 1],
   ]);
   await shop.transact(async (tx) => {
     const [, , balance] = await tx.take(['account', 'a', f.int]);
@@ -94,8 +94,8 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
     tx.increment(['account', 'b', f.int], 2);
     tx.write(['transfer', 1]);
   });
-  await shop.claim(['cancelled', f.int]);
-  await shop.delete(['cancelled', f.int], { reason: 'the customer has left' });
+  await shop.claim(['deleted', f.int]);
+  await shop.delete(['deleted', f.int], { reason: 'the customer has left' });
   for await (const _ of shop.readEach(['account', f.string, f.int]));
   await shop.put(['index', 'running', 1]);
   const open = await shop.claim(['index', 'running', 1]);
