@@ -367,6 +367,7 @@ export class Model {
     // The server may have noticed only now that such a job is late.
     let wanted = this.jobs.filter((job) => !isReserved(job) || found.includes(job));
     while (this.claimed(claim).length < claim.batch) {
+      wanted = wanted.filter((job) => this.jobs.includes(job));
       const allowed = this.#next(claim.prefersUrgent, wanted);
       const [choice] = found.flatMap((one) => allowed.filter((job) => job === one));
       // A batch need not be full if a job is ending, or needs a smaller one.
