@@ -77,10 +77,11 @@ test('of simultaneous compare-and-sets, one wins [15.2]', async (t) => {
   t.is(await space.count(users), 1);
 });
 
-test('each put sets the lease, and an expired key is free [7.4]', async (t) => {
+test('a put keeps the lease or sets another, and an expired key is free [7.4, 15.6]', async (t) => {
   const { node, space } = await start(t);
   for (const id of [1, 2]) await space.put(['user', id], { leaseMs: 1_000 });
-  await space.put(['user', 2]);
+  await space.put(['user', 1]);
+  await space.put(['user', 2], { leaseMs: 60_000 });
   await node.advance(1_500);
   t.deepEqual(await space.getMany('user', [1, 2]), [undefined, ['user', 2]]);
   await space.write(['user', 1]);

@@ -271,7 +271,7 @@ test('a redrive of waiting jobs gives waits their new template, and keeps their 
   t.true((await space.jobs.redrive(order, { states: ['waiting'] })) === 2 || changes() > 0);
   t.deepEqual(await space.take(done), ['done', 1, true]);
   const other = metaOf(await waiting(space, 2));
-  t.true((other && (await space.jobs.redrive(other))) || changes() > 0);
+  t.true((other && (await space.jobs.redrive(other))) === 1 || changes() > 0);
   t.deepEqual(metaOf(await waiting(space, 2))?.job?.due, due);
 });
 

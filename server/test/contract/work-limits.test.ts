@@ -1,5 +1,5 @@
 /** Small requests that would cause much work, or a large log entry (semantics 10.15). */
-import { t as m, metaOf } from '@tuplet/client';
+import { t as m } from '@tuplet/client';
 import { encodeTemplate, encodeTuple, matching } from '@tuplet/proto';
 import test from 'ava';
 import { methods } from '../gateway/client.ts';
@@ -36,7 +36,7 @@ test('a get counts the work of each key, even if the key is repeated [10.15]', a
   await t.throwsAsync(space.getMany('doc', new Array(100).fill(1)), { message: /would touch/ });
 });
 
-test('a wait cannot take matches whose own steps are too much for one entry [10.15]', async (t) => {
+test('matches with large steps are no work for a wait, which skips them [5.22, 10.15]', async (t) => {
   const { space } = await startHouse(t, { partitions: 1 });
   for (let part = 0; part < 80; part += 1) {
     await space.write(['part', part]);
@@ -45,13 +45,14 @@ test('a wait cannot take matches whose own steps are too much for one entry [10.
     await claim.release();
   }
   await space.write(['job']);
-  space.worker(
-    ['job'],
-    async (_, claim) => void (await claim.waitFor('parts', ['part', m.int], { count: 80 })),
-  );
-  const dead = await space.read(['job'], { states: ['dead'], waitMs: 60_000 });
-  t.regex(String(metaOf(dead)?.job?.reasons), /16 MiB for their own steps/);
-  t.is(await space.count(['part', m.int]), 80);
+  space.worker(['job'], async (_, claim) => {
+    await claim.waitFor('parts', ['part', m.int], { count: 80 });
+    return [['done']];
+  });
+  await space.read(['job'], { states: ['waiting'], waitMs: 60_000 });
+  await space.writeMany(new Array(80).fill(['part', -1]));
+  await space.take(['done'], { waitMs: 60_000 });
+  t.is(await space.count(['part', m.atLeast(0)]), 80);
 });
 
 test('a wait can take thousands of small tuples up to its limit of bytes [5.32]', async (t) => {
