@@ -20,6 +20,7 @@ import { toByteString } from '../../../schema/fields.ts';
 import type { NewTuple, StoredRejection } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import { rejected } from '../../../schema/rejections.ts';
+import { currentJob } from '../jobs/job-life.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import type { Defined, GridParts } from './definitions.ts';
 import type { UniqueKeys } from './unique-keys.ts';
@@ -132,9 +133,9 @@ export function writeBlocker(
  * Whether a job is ending, and will free its key. A write or a put of that key must wait: it is no duplicate, and
  * would be removed with the old job.
  */
-export function isLeaving({ tuples, jobs }: GridParts, row: Row): boolean {
-  const { ending, restart } = jobs.of(row);
-  return ending !== undefined && restart === undefined && tuples.rows.state(row) !== 'dead';
+export function isLeaving(state: GridParts, row: Row): boolean {
+  const { ending, restart } = currentJob(state, row);
+  return ending !== undefined && restart === undefined && state.tuples.rows.state(row) !== 'dead';
 }
 
 /** Rejects a tuple, because an earlier one of its call has its key. */

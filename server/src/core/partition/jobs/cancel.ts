@@ -13,6 +13,7 @@ import { noRow, stateNumbers } from '../store/rows.ts';
 import {
   cancelJob,
   canRevive,
+  currentJob,
   deleteTuple,
   isCancellable,
   isWaiting,
@@ -32,7 +33,7 @@ export function cancelOrDelete(state: JobParts, command: CancelCommand): boolean
 
 /** Returns whether it has changed the job. */
 function changeJob(state: JobParts, row: Row, change: JobChange): boolean {
-  if (change.kind === 'cancel' && isCancellable(state.jobs.of(row))) {
+  if (change.kind === 'cancel' && isCancellable(currentJob(state, row))) {
     cancelJob(state, row, change.reason);
     // A tuple that was handed over is cancelled only in case it returns.
     return state.tuples.rows.isFree(row) || state.tuples.rows.isPresent(row);

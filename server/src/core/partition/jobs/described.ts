@@ -5,13 +5,14 @@ import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { finite } from '../store/deadlines.ts';
 import type { Row } from '../store/rows.ts';
 import { inputStep, type Job, noJob } from './job.ts';
+import { currentJob } from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
 import { bytesOfSteps, bytesOfWait } from './steps.ts';
 
 /** Maximum size of a tuple in an answer without its fields and its job, in bytes. */
 const answerEnvelopeBytes = 96;
 
-type Described = Pick<JobParts, 'tuples' | 'jobs'>;
+type Described = Pick<JobParts, 'tuples' | 'jobs' | 'timestampMs'>;
 
 /** A tuple for the client that takes it. It has its job only if earlier claims or a cancel have left something. */
 export function handedTuple(state: Described, row: Row): StoredTuple {
@@ -35,10 +36,11 @@ export function handedTuple(state: Described, row: Row): StoredTuple {
 
 /** A tuple with its claim, delay, failures, steps and trace. */
 export function described(
-  { tuples, jobs }: Described,
+  state: Described,
   row: Row,
-  job: Job = jobs.get(row) ?? noJob,
+  job: Job = currentJob(state, row),
 ): StoredTuple {
+  const { tuples } = state;
   const stored = tuples.stored(row);
   const { claim, rules, failures, steps, wait, ending, restart, origin } = job;
   const tuple = origin.trace === undefined ? stored : { ...stored, trace: origin.trace };
@@ -100,9 +102,9 @@ export function answerBytes(state: Described, row: Row): number {
 }
 
 /** Like `contentBytes`, without reading the tuple. */
-export function rowContentBytes({ tuples, jobs }: Described, row: Row): number {
-  const { failures, steps, wait, ending, origin } = jobs.of(row);
+export function rowContentBytes(state: Described, row: Row): number {
+  const { failures, steps, wait, ending, origin } = currentJob(state, row);
   const { reasons } = failures;
   const details = detailBytes({ reasons, steps, wait, endingReason: ending?.reason }, origin.trace);
-  return tuples.rows.size(row) + details;
+  return state.tuples.rows.size(row) + details;
 }

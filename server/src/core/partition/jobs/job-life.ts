@@ -640,6 +640,17 @@ export function interruption(state: JobParts, row: Row, nowMs: number): string |
   return deadlineOf(state, row) <= nowMs ? jobReasons.late(rules.deadlineMs) : undefined;
 }
 
+/** A job as clients must see it: ending after its deadline, even if no change has noticed that yet. */
+export function currentJob(
+  state: Pick<JobParts, 'tuples' | 'jobs' | 'timestampMs'>,
+  row: Row,
+): Job {
+  const job = state.jobs.of(row);
+  if (deadlineOf(state, row) > state.timestampMs) return job;
+  const reason = jobReasons.late(job.rules.deadlineMs);
+  return { ...job, ending: { cause: 'late', reason, hasBegun: false } };
+}
+
 /** A deadline needs no timer: each change of a job that depends on it calls this first. */
 export function noticeDeadline(
   state: JobParts,

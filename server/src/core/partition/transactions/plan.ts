@@ -47,6 +47,7 @@ import { updated } from '../grid/update.ts';
 import {
   canBeTaken,
   claimExists,
+  currentJob,
   interruption,
   isCancellable,
   mustFinish,
@@ -267,7 +268,7 @@ export class Plan {
   }
 
   #cancel({ job, reason }: CancelAction, position: number): Obstacle | undefined {
-    const { tuples, jobs, timestampMs } = this.#state;
+    const { tuples, timestampMs } = this.#state;
     const row = tuples.rowIn(this.#space, job);
     if (row === noRow || tuples.rows.isExpired(row, timestampMs)) return undefined;
     const draft = this.#draftWithRow(row, position);
@@ -275,7 +276,7 @@ export class Plan {
     if (draft.completes || strength[draft.kind] > strength.put)
       return veto(rejected('cancels-own'));
     // Another call has cancelled it since the read, and only one of them may refund it.
-    if (!isCancellable(jobs.of(row))) return stale;
+    if (!isCancellable(currentJob(this.#state, row))) return stale;
     draft.cancels = reason;
     return undefined;
   }
