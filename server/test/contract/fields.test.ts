@@ -157,7 +157,7 @@ const misuses = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] => [
   [() => space.take({ state: 'free' }), /Seat.where/],
   [() => space.write([Seat(seat), Seat(seat)]), /pass several to writeMany/],
   [() => space.writeMany(Seat(seat)), /a list of tuples/],
-  [() => space.delete(Seat(seat), 1), /followed by the key/],
+  [() => space.delete(Seat(seat), 1), /options must be an object/],
   [() => space.delete(Seat(seat)), /a tuple that this SDK returned/],
   [() => Seat(1, 30, 'free'), /an object with id, price, state/],
   [() => space.define('a', { fields: { id: 'int' } }), /id needs a kind such as t.int/],
@@ -230,7 +230,7 @@ test('a handler that ends its claim and returns tuples is reported [5.3]', async
   const Job = await space.define('job', { fields: { id: m.int } });
   await space.write(Job({ id: 1 }));
   const error = await new Promise((onFailure) => {
-    const handle = (_: unknown, claim: Claim<unknown>) => claim.complete(() => [['done']]);
+    const handle = (_: unknown, claim: Claim<unknown>) => claim.complete().then(() => [['done']]);
     const worker = space.worker(Job.where(), handle, { onFailure });
     t.teardown(() => worker.close());
   });

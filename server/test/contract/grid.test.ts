@@ -104,7 +104,7 @@ test('a write cannot repeat a key, in any state of its tuple, unless that was ju
   ])
     await t.throwsAsync(call, { message: /unique key \d of tag "user"/, code: 'ALREADY_EXISTS' });
   t.is(await space.count(users), 1);
-  await space.put(['user', 1, 0]);
+  await space.put(['user', 1, 0], { delayMs: 0 });
   for (let round = 0; round < 10; round += 1) {
     const [, , count] = await space.take(['user', 1, m.int]);
     await space.write(['user', 1, count + 1]);
@@ -140,12 +140,13 @@ test('put and delete give up if a worker keeps the tuple [7.4]', async (t) => {
   t.deepEqual(await space.get('user', 1), ['user', 1]);
 });
 
-test('a put gives a dead job a fresh start [7.4]', async (t) => {
+test('a put leaves a job dead, and one with a delay gives it a fresh start [15.6, 15.7]', async (t) => {
   const { space } = await start(t);
   await space.put(['user', 1, 'bad']);
   await (await space.claim(users)).fail('no', { retry: false });
-  t.like(metaOf(await space.get('user', 1)), { state: 'dead' });
-  await space.put(['user', 1, 'good']);
+  await space.put(['user', 1, 'better']);
+  t.like(metaOf(await space.get('user', 1)), { state: 'dead', failures: 1 });
+  await space.put(['user', 1, 'good'], { delayMs: 0 });
   t.like(metaOf(await space.take(users)), { failures: 0 });
   t.is(await space.count(users), 0);
 });
@@ -357,13 +358,15 @@ test('a sum that was rounded is a float [3.41]', async (t) => {
   t.is(await space.sum(['amount', m.any], 1), 2 ** 60);
 });
 
-test('a put in place starts the deadline again [7.4]', async (t) => {
+test('a put keeps the deadline, and one with a delay starts it again [15.6, 15.7]', async (t) => {
   const { node, space } = await start(t);
-  await space.put(['user', 1, 'old']);
+  for (const id of [1, 2]) await space.put(['user', id, 'old']);
   await node.advance(5_000);
   await space.put(['user', 1, 'new']);
+  await space.put(['user', 2, 'new'], { delayMs: 0 });
   await using _ = space.worker(users, () => [['done']], { deadlineMs: 4_000 });
-  t.truthy(await space.take(['done']));
+  await space.take(['done']);
+  t.deepEqual(await space.read(users, { states: ['dead'], waitMs: 60_000 }), ['user', 1, 'new']);
 });
 
 test('a sorted take succeeds although other templates have used up the room for indexes [3.42]', async (t) => {

@@ -279,6 +279,7 @@ test('fair sharing keeps the place of a job that waits for a worker with onDead 
   // A split can undo the take of the first job, and the next take then passes over it (3.24).
   space.worker(job, () => never, { onDead, concurrency: changes() === 0 ? 1 : 5 });
   await space.read(['job', 'ann', 3], { states: ['claimed'], waitMs: Number.POSITIVE_INFINITY });
-  if (changes() > 0) await space.read(ended, { waitMs: Number.POSITIVE_INFINITY });
+  // The next claim can be quicker than the commit of the result.
+  await space.read(ended, { waitMs: Number.POSITIVE_INFINITY });
   t.deepEqual(await space.readMany(ended), [['ended', 'no']]);
 });

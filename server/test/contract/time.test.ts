@@ -100,7 +100,7 @@ test('snapshots contain results and closed operations [4.11]', (t) => {
   const [a, b] = [d.write('a'), d.write('b')];
   d.hand(op(away, 1), a);
   d.giveBack(away, 2);
-  const cancelled = d.cancel(b, op(away, 3));
+  const deleted = d.delete(b, op(away, 3));
   d.write('c');
   const cut = new SnapshotCut(d.state);
   const chunks: Uint8Array[] = [];
@@ -111,7 +111,7 @@ test('snapshots contain results and closed operations [4.11]', (t) => {
   loaded.timestampMs = d.timestampMs;
   t.deepEqual(taken(loaded.hand(op(away, 1), a)), ['a'], 'the take has its result');
   t.is(taken(loaded.hand(op(away, 2), a)), 'closed');
-  t.deepEqual(loaded.cancel(b, op(away, 3)), cancelled, 'the change has its result');
+  t.deepEqual(loaded.delete(b, op(away, 3)), deleted, 'the change has its result');
   loaded.end(away);
   t.deepEqual(loaded.ready(), ['a', 'c']);
 });

@@ -247,7 +247,7 @@ testInLayouts(
       const found = await space.readIfExists(record);
       t.deepEqual(
         [found?.[2], metaOf(found)?.id, metaOf(found)?.leaseEnd !== undefined],
-        [at + 1, id, at === 0],
+        [at + 1, id, at < 2],
       );
     }
     await space.delete('record', 1);
