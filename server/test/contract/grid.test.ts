@@ -39,12 +39,12 @@ test('put replaces the tuple with its key, which keeps its id [7.4]', async (t) 
     ['user', 1, 'Ann'],
     ['user', 2, 'bob'],
   ]);
-  t.deepEqual([await space.delete('user', 1), await space.delete('user', 1)], [true, false]);
+  t.deepEqual([await space.delete('user', 1), await space.delete('user', 1)], [1, 0]);
   t.is(await space.get('user', 1), undefined);
   const seen: [unknown, string][] = [];
   for await (const { tuple, kind } of events) if (seen.push([tuple?.[1], kind]) === 4) break;
   const kindsOf = (key: number): string[] => seen.flatMap(([id, kind]) => (id === key ? kind : []));
-  t.deepEqual([kindsOf(1), kindsOf(2)], [['written', 'replaced', 'cancelled'], ['written']]);
+  t.deepEqual([kindsOf(1), kindsOf(2)], [['written', 'replaced', 'deleted'], ['written']]);
 });
 
 test('a key can have several fields, or be inside a record [7.3]', async (t) => {
@@ -77,10 +77,11 @@ test('of simultaneous compare-and-sets, one wins [15.2]', async (t) => {
   t.is(await space.count(users), 1);
 });
 
-test('each put sets the lease, and an expired key is free [7.4]', async (t) => {
+test('a put keeps the lease or sets another, and an expired key is free [7.4, 15.6]', async (t) => {
   const { node, space } = await start(t);
   for (const id of [1, 2]) await space.put(['user', id], { leaseMs: 1_000 });
-  await space.put(['user', 2]);
+  await space.put(['user', 1]);
+  await space.put(['user', 2], { leaseMs: 60_000 });
   await node.advance(1_500);
   t.deepEqual(await space.getMany('user', [1, 2]), [undefined, ['user', 2]]);
   await space.write(['user', 1]);
@@ -103,7 +104,7 @@ test('a write cannot repeat a key, in any state of its tuple, unless that was ju
   ])
     await t.throwsAsync(call, { message: /unique key \d of tag "user"/, code: 'ALREADY_EXISTS' });
   t.is(await space.count(users), 1);
-  await space.put(['user', 1, 0]);
+  await space.put(['user', 1, 0], { delayMs: 0 });
   for (let round = 0; round < 10; round += 1) {
     const [, , count] = await space.take(['user', 1, m.int]);
     await space.write(['user', 1, count + 1]);
@@ -139,12 +140,13 @@ test('put and delete give up if a worker keeps the tuple [7.4]', async (t) => {
   t.deepEqual(await space.get('user', 1), ['user', 1]);
 });
 
-test('a put gives a dead job a fresh start [7.4]', async (t) => {
+test('a put leaves a job dead, and one with a delay gives it a fresh start [15.6, 15.7]', async (t) => {
   const { space } = await start(t);
   await space.put(['user', 1, 'bad']);
   await (await space.claim(users)).fail('no', { retry: false });
-  t.like(metaOf(await space.get('user', 1)), { state: 'dead' });
-  await space.put(['user', 1, 'good']);
+  await space.put(['user', 1, 'better']);
+  t.like(metaOf(await space.get('user', 1)), { state: 'dead', failures: 1 });
+  await space.put(['user', 1, 'good'], { delayMs: 0 });
   t.like(metaOf(await space.take(users)), { failures: 0 });
   t.is(await space.count(users), 0);
 });
@@ -166,7 +168,7 @@ test('duplicates prevent a unique key, which then changes nothing [7.14]', async
   await t.throwsAsync(space.define('user', { ...byMail, key: 4 }), {
     message: /tuple \["user", 0, 0, "x.* lacks a field/,
   });
-  t.true(await space.delete('user', 0));
+  t.is(await space.delete('user', 0), 1);
   await space.define('user', byMail);
   t.deepEqual(await space.get('user', 0), ['user', 3_999, 0, 'x'.repeat(100)]);
 });
@@ -192,7 +194,7 @@ test('a full space accepts a put that does not make it grow [10.10]', async (t) 
   await space.put(['user', 1, 'a']);
   await space.put(['user', 1, 'b']);
   t.like(await t.throwsAsync(space.put(['user', 2])), { reason: 'SPACE_FULL' });
-  t.true(await space.delete('user', 1));
+  t.is(await space.delete('user', 1), 1);
 });
 
 for (const count of [20, 3_000])
@@ -334,7 +336,7 @@ test('a job whose `onDead` has failed keeps its key [7.3]', async (t) => {
   await space.read(users, { states: ['dead'], waitMs: 60_000 });
   await worker.close();
   t.like(await t.throwsAsync(space.write(['user', 1, 'new'])), { reason: 'KEY_EXISTS' });
-  t.true(await space.delete('user', 1));
+  t.is(await space.delete('user', 1), 1);
   await space.write(['user', 1, 'new']);
 });
 
@@ -356,13 +358,15 @@ test('a sum that was rounded is a float [3.41]', async (t) => {
   t.is(await space.sum(['amount', m.any], 1), 2 ** 60);
 });
 
-test('a put in place starts the deadline again [7.4]', async (t) => {
+test('a put keeps the deadline, and one with a delay starts it again [15.6, 15.7]', async (t) => {
   const { node, space } = await start(t);
-  await space.put(['user', 1, 'old']);
+  for (const id of [1, 2]) await space.put(['user', id, 'old']);
   await node.advance(5_000);
   await space.put(['user', 1, 'new']);
+  await space.put(['user', 2, 'new'], { delayMs: 0 });
   await using _ = space.worker(users, () => [['done']], { deadlineMs: 4_000 });
-  t.truthy(await space.take(['done']));
+  await space.take(['done']);
+  t.deepEqual(await space.read(users, { states: ['dead'], waitMs: 60_000 }), ['user', 1, 'new']);
 });
 
 test('a sorted take succeeds although other templates have used up the room for indexes [3.42]', async (t) => {
@@ -379,5 +383,5 @@ test('a key can be nested as deep as any value [7.3]', async (t) => {
   const key = JSON.parse(`${'['.repeat(16)}1${']'.repeat(16)}`);
   await space.put(['user', key]);
   t.deepEqual(await space.get('user', key), ['user', key]);
-  t.true(await space.delete('user', key));
+  t.is(await space.delete('user', key), 1);
 });

@@ -240,7 +240,9 @@ test('a deadline stops a running handler, and without onDead the job is dead [5.
 test('a job that misses its deadline while it is ready is late, whatever finds it next [5.24]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.define('job', { key: 1, unique: true });
-  await space.writeMany(['taken', 'stopped', 'replaced', 'transacted'].map((how) => ['job', how]));
+  await space.writeMany(
+    ['taken', 'cancelled', 'replaced', 'transacted'].map((how) => ['job', how]),
+  );
   const [isHeld, hold] = event();
   const release = async (_: unknown, claims: readonly Claim<unknown>[]): Promise<void> => {
     void first.close();
@@ -251,9 +253,11 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
   await isHeld;
   await node.advance(61_000);
   t.is(await space.takeIfExists(['job', 'taken']), undefined);
-  await space.cancel(['job', 'stopped'], { reason: 'enough' });
+  t.is(await space.transact((tx) => tx.cancel(['job', 'cancelled'])), 0);
+  t.is(await space.cancel(['job', 'cancelled'], { reason: 'enough' }), 0);
   t.is(await space.transact((tx) => tx.takeIfExists(['job', 'transacted'])), undefined);
-  await space.put(['job', 'replaced']);
+  const put = t.throwsAsync(space.put(['job', 'replaced']));
+  t.like(await advanceUntil(node, put), { reason: 'TUPLE_BUSY' });
   space.worker(job, () => {}, { onDead: (_, __, { ending }) => [['ended', ending?.cause ?? '']] });
   while ((await space.count(job)) > 0);
   t.deepEqual(await space.readMany(ended), Array(4).fill(['ended', 'late']));
@@ -275,6 +279,7 @@ test('fair sharing keeps the place of a job that waits for a worker with onDead 
   // A split can undo the take of the first job, and the next take then passes over it (3.24).
   space.worker(job, () => never, { onDead, concurrency: changes() === 0 ? 1 : 5 });
   await space.read(['job', 'ann', 3], { states: ['claimed'], waitMs: Number.POSITIVE_INFINITY });
-  if (changes() > 0) await space.read(ended, { waitMs: Number.POSITIVE_INFINITY });
+  // The next claim can be quicker than the commit of the result.
+  await space.read(ended, { waitMs: Number.POSITIVE_INFINITY });
   t.deepEqual(await space.readMany(ended), [['ended', 'no']]);
 });
