@@ -237,7 +237,7 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
     it.open(work).write(workStart({ template: template('job', any), concurrency: 8, ...batches }));
     const job = { space, items: [{ tuple: tuple('job', large) }] };
     const { tupleIds } = await it.bare.call(methods.write, job, callMs);
-    await it.bare.call(methods.cancel, { space, tupleId: tupleIds[0] }, callMs);
+    await it.bare.call(methods.cancel, { space, tupleId: tupleIds[0], delete: true }, callMs);
   },
 };
 

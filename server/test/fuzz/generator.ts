@@ -211,6 +211,10 @@ export class CallGenerator {
       this.#message('Change', 2),
     );
     if (rpc.name === 'Read' && random.chance(1, 2)) changes.unshift({ take: checks });
+    else if (random.chance(1, 3)) {
+      const job = { kind: 'answer', rpc: rpc.name, name: 'tuple_id', age: 0 };
+      changes.unshift({ cancel: { tuple_id: job } });
+    }
     return literalCall('Commit', { space, transaction: { checks, changes } });
   }
 
@@ -231,12 +235,14 @@ export class CallGenerator {
     const changes: object[] = Array.from({ length: random.below(3) }, () =>
       this.#message('Change', depth + 1),
     );
-    if (name !== 'commit') return { changes, conflicts: random.below(3) };
-    const checks = random.chance(1, 2) ? this.#answer('check') : undefined;
-    return {
-      changes: [{ complete: this.#claim(/^Work/) ?? {} }, ...changes],
-      checks: checks ? this.#sometimesForged(checks) : [],
-    };
+    const check = random.chance(1, 2) ? this.#answer('check') : undefined;
+    const checks = check ? this.#sometimesForged(check) : [];
+    if (name === 'commit')
+      return { changes: [{ complete: this.#claim(/^Work/) ?? {} }, ...changes], checks };
+    const longest_run = random.chance(1, 2)
+      ? (this.#typical({ type: 'Duration', name }, depth) ?? [])
+      : [];
+    return { changes, checks, conflicts: random.below(3), longest_run };
   }
 
   #part(field: Field, depth: number): Part {
@@ -272,7 +278,7 @@ export class CallGenerator {
   }
 
   /** A message that has a chance to meet stored data, for the types in which random fields would not. */
-  #typical({ type, name }: Field, depth: number): object | undefined {
+  #typical({ type, name }: Pick<Field, 'type' | 'name'>, depth: number): object | undefined {
     const random = this.#random;
     const tag = { string_value: random.pick(tags) };
     const key = { int_value: random.below(4) };
@@ -301,6 +307,10 @@ export class CallGenerator {
         return random.chance(2, 3)
           ? { template: pattern({ actual: tag }, { actual: key }), field_index: 2, delta: key }
           : undefined;
+      case 'Update': {
+        const fields = { field_index: 2, value: this.#message('Value', depth) };
+        return random.chance(2, 3) ? { template: pattern({ actual: tag }), fields } : undefined;
+      }
       case 'Duration':
         if (name === 'wait' && random.chance(3, 4)) return {};
         if (random.chance(1, 4)) return { nanos: random.pick([1, 5e7, 999_999_999]) };
