@@ -133,7 +133,7 @@ export class SimCaller {
   }
 
   #succeeded(call: OpenCall, { outcome, result }: AnswerJson): void {
-    const foundNothing = outcome === 'nothing' || result.cancelled === false;
+    const foundNothing = outcome === 'nothing' || result.deleted === false;
     // An earlier attempt may have removed or changed what this one did not find.
     if (foundNothing && call.isInDoubt && !this.#options.isExact)
       this.#end(call, 'unknown', { reason: 'RESULT_FORGOTTEN' });

@@ -40,7 +40,7 @@ export type Asked =
   | 'increment'
   | 'count'
   | 'renew'
-  | 'cancel';
+  | 'delete';
 
 /** The ways to end or extend a claim, and to store a step. */
 export type Settling = 'complete' | 'fail' | 'release' | 'extend' | 'step';

@@ -69,7 +69,7 @@ const callerWeights: Weights = {
   increment: 10,
   count: 0,
   renew: 0,
-  cancel: 0,
+  delete: 0,
 };
 
 /**

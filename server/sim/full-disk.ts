@@ -67,7 +67,9 @@ export class DiskFiller implements RouterPort {
     while (this.#kept.length > 0) {
       const removals = this.#kept
         .splice(0, atOnce)
-        .map(({ partition, tuple }) => this.#mutate(partition, { kind: 'cancel', space, tuple }));
+        .map(({ partition, tuple }) =>
+          this.#mutate(partition, { kind: 'cancel', space, tuple, reason: '', deletes: true }),
+        );
       await Promise.all(removals);
     }
   }

@@ -18,6 +18,7 @@ const keysCount = 3;
 const timeoutMsMax = 2_500;
 
 type Version = NonNullable<ArgumentsJson['version']>;
+type Held = Version & { readonly hasLease: boolean };
 
 /** The preferences of the workers of one run. */
 export interface JobOptions {
@@ -33,7 +34,7 @@ export class JobApplication implements Application {
   readonly #random: Prng;
   readonly #options: JobOptions;
   /** This worker's claims, including some that it has ended or lost. */
-  readonly #held: Version[] = [];
+  readonly #held: Held[] = [];
   readonly #dead: Version[] = [];
   #uniques = 0;
 
@@ -62,8 +63,8 @@ export class JobApplication implements Application {
   }
 
   saw(_asked: ArgumentsJson, _outcome: OutcomeJson, { found = [] }: ResultJson): void {
-    for (const { id, revision, state } of found) {
-      if (state === 'claimed') this.#held.push({ id, revision });
+    for (const { id, revision, state, leaseEndMs } of found) {
+      if (state === 'claimed') this.#held.push({ id, revision, hasLease: leaseEndMs !== null });
       if (state === 'dead') this.#dead.push({ id, revision });
     }
   }
@@ -97,7 +98,7 @@ export class JobApplication implements Application {
     return this.#plan('take', { space, template, pinned: isPinned(template), waitMs });
   }
 
-  #settle(held: Version): Plan<AnyAsked> {
+  #settle(held: Held): Plan<AnyAsked> {
     const random = this.#random;
     // Some claims are ended twice. The second call must change nothing.
     if (random.chance(1, 6)) this.#held.push(held);
@@ -105,9 +106,10 @@ export class JobApplication implements Application {
     const asked = { space, version };
     if (random.chance(1, 30)) {
       this.#held.push(held);
-      return this.#plan('cancel', { space, tupleId: version.id, claimed: true });
+      return this.#plan('delete', { space, tupleId: version.id });
     }
-    if (random.chance(1, 5) && this.#options.writes) {
+    // A job with steps outlasts its lease (semantics 5.22). The shop's payouts check that.
+    if (random.chance(1, 5) && this.#options.writes && !held.hasLease) {
       this.#held.push(held);
       return this.#plan('step', { ...asked, step: String(this.#tuple('')[2]) });
     }
@@ -129,7 +131,7 @@ export class JobApplication implements Application {
     if (this.#random.chance(2, 3)) {
       return this.#plan('release', { space, version, ...this.#retry() });
     }
-    return this.#plan('cancel', { space, tupleId: version.id });
+    return this.#plan('delete', { space, tupleId: version.id });
   }
 
   #plan(operation: AnyAsked, asked: ArgumentsJson): Plan<AnyAsked> {

@@ -10,13 +10,14 @@ import type { Link, Net } from './network.ts';
 import type { SimProcess } from './scheduler.ts';
 import { specOf, timestampMsOf, tupleOf, tupleStates } from './wire.ts';
 
-const kindNames: readonly EventKindJson[] = [
+/** By the number of the kind, from 1. */
+const kindNames: readonly (EventKindJson | undefined)[] = [
   'WRITTEN',
   'TAKEN',
   'RETURNED',
   'REPLACED',
   'EXPIRED',
-  'CANCELLED',
+  undefined,
   'CLAIMED',
   'COMPLETED',
   'FAILED',
@@ -24,6 +25,7 @@ const kindNames: readonly EventKindJson[] = [
   'READY',
   // A tuple that is already there is new for the client.
   'WRITTEN',
+  'DELETED',
 ];
 
 type Place = contract.EventPlace;

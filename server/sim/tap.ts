@@ -58,7 +58,12 @@ function whatIs(
 }
 
 /** Events that remove a tuple. They show the state that it had. */
-const removes: ReadonlySet<SpaceEvent['kind']> = new Set(['expired', 'cancelled', 'completed']);
+const removes: ReadonlySet<SpaceEvent['kind']> = new Set([
+  'expired',
+  'cancelled',
+  'deleted',
+  'completed',
+]);
 
 interface Known {
   last: EventPlace;
@@ -390,7 +395,7 @@ export function endText({
   outcome,
   endedAtMs,
 }: Pick<FinishedJob, 'tuple' | 'outcome' | 'endedAtMs'>): string {
-  const kind = outcome === 'stopped' || outcome === 'failed' ? 'cancelled' : outcome;
+  const kind = outcome === 'failed' ? 'cancelled' : outcome;
   return `${tuple.id} ${kind} ${endedAtMs}`;
 }
 

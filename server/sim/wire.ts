@@ -134,8 +134,8 @@ export function callOf(operation: AnyAsked, asked: ArgumentsJson): Called {
     }
     case 'renew':
       return { kind: 'renew', value: { tupleId, lease } };
-    case 'cancel':
-      return { kind: 'cancel', value: { tupleId, force: asked.claimed ? {} : null } };
+    case 'delete':
+      return { kind: 'cancel', value: { tupleId, delete: true } };
     default:
       return {
         kind: 'settle',
@@ -247,7 +247,7 @@ export function answerOf(operation: AnyAsked, { kind, value }: contract.ReplyRes
     case 'renew':
       return ok({ renewed: value.renewed, leaseEndMs: timestampMsOf(value.leaseEnd) });
     case 'cancel':
-      return ok({ cancelled: value.cancelled });
+      return ok({ deleted: value.cancelled });
     default:
       return ok({});
   }

@@ -116,7 +116,7 @@ export const usualWeights: Weights = {
   increment: 7,
   count: 5,
   renew: 3,
-  cancel: 3,
+  delete: 3,
 };
 
 const any: MatcherJson = { any: true };
@@ -128,7 +128,7 @@ export class Workload implements Application {
   readonly #options: WorkloadOptions;
   readonly #weights: readonly [Asked, number][];
   readonly #weightSum: number;
-  /** Recently seen tuples, which the application renews and cancels. */
+  /** Recently seen tuples, which the application renews and deletes. */
   readonly #seen: { readonly space: string; readonly found: FoundJson }[] = [];
   /** Recently seen counters, which it increments. */
   readonly #counters: { readonly space: string; readonly found: FoundJson }[] = [];
@@ -231,10 +231,10 @@ export class Workload implements Application {
     return this.#plan('renew', { space: seen.space, tupleId: seen.found.id, ...lease });
   }
 
-  cancel(): Plan {
+  delete(): Plan {
     const seen = this.#pickSeen();
     if (seen === undefined) return this.write();
-    return this.#plan('cancel', { space: seen.space, tupleId: seen.found.id });
+    return this.#plan('delete', { space: seen.space, tupleId: seen.found.id });
   }
 
   #plan(operation: Asked, asked: ArgumentsJson): Plan {
@@ -336,5 +336,5 @@ const plans: Readonly<Record<Asked, (workload: Workload) => Plan>> = {
   increment: (workload) => workload.increment(),
   count: (workload) => workload.count(),
   renew: (workload) => workload.renew(),
-  cancel: (workload) => workload.cancel(),
+  delete: (workload) => workload.delete(),
 };

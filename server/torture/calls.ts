@@ -72,8 +72,10 @@ export function call(
           leaseEndMs: renewed?.leaseEnd?.toMilliseconds() ?? null,
         }),
       );
-    case 'cancel':
-      return space.delete(asked.tupleId ?? 0, limits).then((cancelled) => ok({ cancelled }));
+    case 'delete':
+      return space
+        .delete({ id: asked.tupleId ?? 0 }, limits)
+        .then((count) => ok({ deleted: count > 0 }));
     default:
       return unreachable(operation);
   }

@@ -103,7 +103,7 @@ function checkEvents({ events }: BankBooks, record: Verdicts): void {
   for (const event of events) {
     const { kind, id, tag, key } = event;
     const [older] = [...present.values()].filter((each) => each.tag === tag && each.key === key);
-    const isRemoval = ['taken', 'completed', 'cancelled', 'expired'].includes(kind);
+    const isRemoval = ['taken', 'completed', 'deleted', 'expired'].includes(kind);
     if (accountTags.includes(tag) && (isRemoval || (older && kind === 'written')))
       record.say('identity', `${nameOf(event)} was only changed, but has the event ${kind}`);
     if (tag === 'coin' && kind === 'taken' && older?.id !== id)

@@ -109,7 +109,7 @@ class Conservation {
   #remove(operation: Operation): void {
     const { operation: name, arguments: asked, outcome, result } = operation;
     if (outcome === 'failed' || outcome === 'nothing') return;
-    if (name === 'cancel' && asked.tupleId !== undefined && result.cancelled !== false) {
+    if (name === 'delete' && asked.tupleId !== undefined && result.deleted !== false) {
       for (const fate of this.#fates.values()) {
         if (fate.ids.has(asked.tupleId)) fate.removed = true;
       }
@@ -157,7 +157,7 @@ class Conservation {
   }
 }
 
-/** Every written tuple still exists, or was received, completed, cancelled or has expired. */
+/** Every written tuple still exists, or was received, completed, deleted or has expired. */
 export const conservation: Checker = {
   name: 'conservation',
   check: (history) => new Conservation(history).run(),

@@ -4,7 +4,7 @@
  * implies.
  */
 import type { TupleState } from '../../src/schema/gen/results.ts';
-import { heldKeyOf, isTake, mayBeHeldBack } from './held-back.ts';
+import { heldKeyOf, isTake, mayBeHeldBack, maySkip } from './held-back.ts';
 import type { Checker, EventKindJson, History, Operation, Violation } from './history.ts';
 import { homeOf, waiting } from './history.ts';
 import { type Interval, instantsOf, type Line, timelineOf } from './timeline.ts';
@@ -30,7 +30,7 @@ function statesOf(operation: Operation): readonly TupleState[] {
 const endsClaim: ReadonlySet<EventKindJson | undefined> = new Set([
   'COMPLETED',
   'REPLACED',
-  'CANCELLED',
+  'DELETED',
 ]);
 
 /**
@@ -87,7 +87,8 @@ function nothingFound(history: History, operation: Operation, violations: Violat
   for (const line of timelineOf(history).lines.values()) {
     const during = { ...instantsOf(line, operation), since: operation.invoked };
     const isHeldBack = (job: Interval): boolean =>
-      isTake(operation) && mayBeHeldBack(history, line, job, during);
+      maySkip(history, operation, job.id) ||
+      (isTake(operation) && mayBeHeldBack(history, line, job, during));
     const span = matchesOver(line, operation, template, states, isHeldBack);
     if (span.fewest < min) continue;
     const message = `${operation.operation} found nothing, but partition ${line.partition} always had ${span.fewest} match(es)`;

@@ -76,7 +76,7 @@ class Groups {
     const before = members.get(id);
     const wasDead = before?.event.state === 'dead';
     const liveSince = before === undefined || wasDead ? time : before.liveSince;
-    const isGone = kind === 'EXPIRED' || kind === 'CANCELLED' || kind === 'COMPLETED';
+    const isGone = kind === 'EXPIRED' || kind === 'DELETED' || kind === 'COMPLETED';
     if (isGone) members.delete(id);
     else members.set(id, { event, liveSince });
   }

@@ -15,11 +15,28 @@ const nsPerMs = 1_000_000;
 const settledMs = 1_000;
 
 const receipts = new WeakMap<History, ReadonlyMap<string, number>>();
+const stepsByHistory = new WeakMap<History, readonly Operation[]>();
 const keys = new WeakMap<Line, ReadonlyMap<string, readonly Interval[]>>();
 
 /** Whether order and limits apply to a call. */
 export function isTake({ operation }: Operation): boolean {
   return /^(take|claim)/.test(operation);
+}
+
+/** Semantics 5.22: whether a call may have to skip a job, because a worker has stored a step of it. */
+export function maySkip(
+  history: History,
+  { operation, completed }: Operation,
+  id: number,
+): boolean {
+  if (!operation.startsWith('take')) return false;
+  const steps = stepsByHistory.get(history) ?? history.operations.filter(mayStoreStep);
+  stepsByHistory.set(history, steps);
+  return steps.some((step) => step.arguments.version?.id === id && step.invoked < completed);
+}
+
+function mayStoreStep({ operation, outcome }: Operation): boolean {
+  return operation === 'step' && outcome !== 'failed';
 }
 
 /** The key of a tuple whose tag has an order or a limit. Otherwise undefined. */

@@ -52,7 +52,6 @@ export interface ArgumentsJson {
   readonly field?: number;
   readonly delta?: FieldJson;
   readonly tupleId?: number;
-  readonly claimed?: boolean;
   readonly kinds?: readonly string[];
   readonly observer?: boolean;
   readonly from?: 'all';
@@ -73,19 +72,19 @@ export interface ResultJson {
   readonly sum?: number;
   readonly count?: number;
   readonly renewed?: boolean;
-  readonly cancelled?: boolean;
+  readonly deleted?: boolean;
   readonly leaseEndMs?: number | null;
   readonly reason?: string;
 }
 
-/** The kinds of semantics 8.1. */
+/** The kinds of semantics 8.1. Only the shop cancels jobs, and it has its own checkers. */
 export type EventKindJson =
   | 'WRITTEN'
   | 'TAKEN'
   | 'RETURNED'
   | 'REPLACED'
   | 'EXPIRED'
-  | 'CANCELLED'
+  | 'DELETED'
   | 'CLAIMED'
   | 'COMPLETED'
   | 'FAILED'

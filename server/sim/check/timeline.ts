@@ -104,7 +104,7 @@ const expectedStates: Readonly<Record<EventKindJson, readonly (TupleState | 'non
   RETURNED: ['handed', 'claimed', 'dead'],
   REPLACED: ['ready', 'claimed', 'delayed', 'waiting', 'dead'],
   EXPIRED: ['ready', 'handed', 'claimed', 'delayed', 'waiting', 'dead'],
-  CANCELLED: ['ready', 'claimed', 'delayed', 'waiting', 'dead'],
+  DELETED: ['ready', 'claimed', 'delayed', 'waiting', 'dead'],
   CLAIMED: ['ready'],
   COMPLETED: ['claimed'],
   FAILED: ['claimed'],
@@ -124,14 +124,14 @@ const stateAfter: { readonly [kind in EventKindJson]?: TupleState } = {
 const needsLease: ReadonlySet<EventKindJson> = new Set([
   'TAKEN',
   'RETURNED',
-  'CANCELLED',
+  'DELETED',
   'CLAIMED',
   'FAILED',
   'DEAD',
 ]);
 
 /** Events after which the tuple is gone. */
-const removes: ReadonlySet<EventKindJson> = new Set(['EXPIRED', 'CANCELLED', 'COMPLETED']);
+const removes: ReadonlySet<EventKindJson> = new Set(['EXPIRED', 'DELETED', 'COMPLETED']);
 
 /** Events that count a delivery, unless the tuple was dead. */
 const givesBack: ReadonlySet<EventKindJson> = new Set(['RETURNED', 'FAILED', 'DEAD']);
@@ -158,8 +158,8 @@ function intervalsOf(
     }
     if (before !== undefined) before.to = at;
     const over = event.leaseEndMs !== null && event.atMs >= event.leaseEndMs;
-    // A claimed tuple outlasts its lease (semantics 3.25), so a client can still cancel it.
-    const endsClaim = event.kind === 'CANCELLED' && state === 'claimed';
+    // A claimed tuple outlasts its lease (semantics 3.25), so a client can still delete it.
+    const endsClaim = event.kind === 'DELETED' && state === 'claimed';
     if (over && needsLease.has(event.kind) && !endsClaim) {
       say(
         `${event.kind} of tuple ${event.id} at ${event.atMs}, after its lease: ${event.leaseEndMs}`,
@@ -256,7 +256,7 @@ class Bounds {
     if (event.kind === 'TAKEN' || event.kind === 'CLAIMED') {
       deeds.push(`taken ${event.id}/${event.deliveries}`);
     }
-    if (event.kind === 'CANCELLED') deeds.push(`cancelled ${event.id}`);
+    if (event.kind === 'DELETED') deeds.push(`deleted ${event.id}`);
     if (event.kind === 'REPLACED') {
       const sum = event.tuple.find((field, position) => field !== event.old?.[position]);
       deeds.push(`summed ${unique} ${sum}`);
@@ -287,8 +287,8 @@ class Bounds {
       if (sure) this.#settled(operation, tokenOf(asked.version));
     } else if (name === 'increment' && sure) {
       this.#deed(operation, `summed ${counterOf(operation)} ${result.sum}`, true, undefined);
-    } else if (name === 'cancel' && sure && result.cancelled === true) {
-      this.#deed(operation, `cancelled ${asked.tupleId}`, true, undefined);
+    } else if (name === 'delete' && sure && result.deleted === true) {
+      this.#deed(operation, `deleted ${asked.tupleId}`, true, undefined);
     }
     for (const found of [...receivedBy(operation), ...claimedBy(operation)]) {
       this.#deed(operation, `taken ${found.id}/${found.deliveries}`, true, undefined);

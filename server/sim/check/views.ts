@@ -20,7 +20,7 @@ import { matches } from './values.ts';
 type Tuples = Map<number, EventJson>;
 
 /** After these events, the tuple is not in the space, or another client has it. */
-const removals: ReadonlySet<string> = new Set(['TAKEN', 'EXPIRED', 'CANCELLED', 'COMPLETED']);
+const removals: ReadonlySet<string> = new Set(['TAKEN', 'EXPIRED', 'DELETED', 'COMPLETED']);
 
 function apply(tuples: Tuples, stream: Stream, event: EventJson): void {
   const { template = null } = stream.operation.arguments;

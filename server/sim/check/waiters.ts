@@ -2,7 +2,7 @@
  * Waiting calls: they are served if possible, in the order of their arrival, and answered in time.
  */
 import { disturbed, hasCalm } from './calm.ts';
-import { heldKeyOf, isTake, mayBeHeldBack, peersOf } from './held-back.ts';
+import { heldKeyOf, isTake, mayBeHeldBack, maySkip, peersOf } from './held-back.ts';
 import type { Checker, History, Operation, Violation } from './history.ts';
 import { claimedBy, receivedBy, waiting } from './history.ts';
 import { type Interval, type Line, timelineOf } from './timeline.ts';
@@ -54,6 +54,7 @@ export const waiters: Checker = {
           space === asked.space &&
           found.state === 'ready' &&
           found.leaseEndMs === null &&
+          !maySkip(history, operation, found.id) &&
           // `starved` knows whether its turn has come.
           !(isTake(operation) && heldKeyOf(history, { space: space ?? '', tuple: found.tuple })) &&
           matches(asked.template ?? null, found.tuple),
@@ -120,6 +121,7 @@ export const starved: Checker = {
           const span = { from: Math.max(from, invoked), to: Math.min(to, completed), forNs };
           if (span.to - span.from < forNs || asked.space !== interval.space) continue;
           if (!matches(asked.template ?? null, interval.tuple)) continue;
+          if (maySkip(history, wait, interval.id)) continue;
           const free = isTake(wait) ? freeSpans(history, line, interval, span) : [span];
           if (!free.some((each) => hasCalm(history, { ...each, forNs }, process))) continue;
           const message = `${operation} of ${process} waited ${Math.round((span.to - span.from) / nsPerMs)} ms although tuple ${interval.id} was free`;
@@ -242,8 +244,9 @@ export const firstCome: Checker = {
           const { operation: early } = earlier;
           const { operation: late } = later;
           if (late.invoked + (arrivedMs + history.wayMs) * nsPerMs > early.invoked) continue;
-          const tuple = early.result.found?.[0]?.tuple ?? [];
-          const meant = late.arguments.space === early.arguments.space;
+          const { id = 0, tuple = [] } = early.result.found?.[0] ?? {};
+          const meant =
+            late.arguments.space === early.arguments.space && !maySkip(history, late, id);
           if (!meant || !matches(late.arguments.template ?? null, tuple)) continue;
           if (disturbed(history, late.invoked, late.completed, [late.process, early.process])) {
             continue;

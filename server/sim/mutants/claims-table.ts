@@ -40,8 +40,8 @@ const ends: readonly Mutant[] = [
   one(
     'a completed tuple returns',
     life,
-    "state.finished.add(row, 'completed');",
-    "state.finished.add(row, 'completed');\n        return releaseJob(state, row);",
+    'endJob(state, row, finishClaim(state, row));',
+    'finishClaim(state, row);\n    releaseJob(state, row);',
   ),
   one(
     'a resent completion fails with a lost claim',

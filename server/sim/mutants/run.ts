@@ -13,6 +13,7 @@ import { claimMutants } from './claims-table.ts';
 import { clusterMutants } from './cluster-table.ts';
 import { mergeMutants } from './merge-table.ts';
 import { partitionMutants } from './partition-table.ts';
+import { payoutMutants } from './payout-table.ts';
 import { raftMutants } from './raft-table.ts';
 import { killsIn, rowStart, tableOf } from './report.ts';
 import { shopMutants } from './shop-table.ts';
@@ -320,6 +321,7 @@ async function main(): Promise<number> {
     ...claimMutants,
     ...shopMutants,
     ...workflowMutants,
+    ...payoutMutants,
     ...transactionMutants,
     ...raftMutants,
     ...partitionMutants,

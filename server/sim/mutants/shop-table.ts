@@ -12,21 +12,26 @@ export function one(name: string, file: string, find: string, replace: string): 
 }
 
 export const shopMutants: readonly Mutant[] = [
-  one('any take gets a stopped job', life, 'options?.canEnd === true', 'true'),
   one(
-    'a stop does not end a delay',
+    'any take gets a cancelled job',
     life,
-    'if (state.tuples.rows.isDelayedOrWaiting(row))',
+    'job.ending !== undefined && options?.canEnd !== true',
+    'false',
+  ),
+  one(
+    'a cancel does not end a delay',
+    life,
+    'if (tuples.rows.isDelayedOrWaiting(row))',
     'if (false)',
   ),
   one(
-    'a stop of a claimed job is lost',
+    'a cancel of a claimed job is lost',
     life,
-    "beginEnding(state, row, 'stopped', reason);",
-    "if (!tuples.rows.isClaimed(row))\n        beginEnding(state, row, 'stopped', reason);",
+    'beginEnding(state, row, cause, reason);',
+    'if (!tuples.rows.isClaimed(row))\n        beginEnding(state, row, cause, reason);',
   ),
   one(
-    'a job that was stopped during its claim writes its results',
+    'a job that was cancelled during its claim writes its results',
     `${partition}/transactions/plan.js`,
     'interruption(state, row, state.timestampMs) !== undefined',
     'false',
@@ -37,13 +42,8 @@ export const shopMutants: readonly Mutant[] = [
     "state.eventLog.add('cancelled', state, row, endedAs(outcome));",
     "state.eventLog.add('completed', state, row);",
   ),
-  one('a put with a delay ends a claim', life, '!rows.isClaimed(row) && !mustBeEnded(job)', 'true'),
-  one(
-    'a completion removes a job that must start over',
-    life,
-    'restart !== undefined && !isDeleted',
-    'false',
-  ),
+  one('a put with a delay ends a claim', life, '!rows.isClaimed(row) && !mustFinish(job)', 'true'),
+  one('a completion removes a job that must start over', life, 'if (isDeleted)', 'if (true)'),
   one(
     'a named reader finishes one event too many',
     `${partition}/events/named-readers.js`,
@@ -57,9 +57,9 @@ export const shopMutants: readonly Mutant[] = [
     'events: [...kept.events.values()].slice(0, -1) }',
   ),
   one(
-    'a history has a stopped job as completed',
+    'a history has a cancelled job as completed',
     life,
-    'state.finished.add(row, outcome, ending.reason);',
+    'state.finished.add(row, outcome, reason);',
     "state.finished.add(row, 'completed');",
   ),
   one(

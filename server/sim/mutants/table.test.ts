@@ -5,6 +5,7 @@ import { claimMutants } from './claims-table.ts';
 import { clusterMutants } from './cluster-table.ts';
 import { mergeMutants } from './merge-table.ts';
 import { partitionMutants } from './partition-table.ts';
+import { payoutMutants } from './payout-table.ts';
 import { raftMutants } from './raft-table.ts';
 import { shopMutants } from './shop-table.ts';
 import { splitMutants } from './split-table.ts';
@@ -22,6 +23,7 @@ test('the code that each mutant replaces occurs exactly once in the build', (t) 
     ...claimMutants,
     ...shopMutants,
     ...workflowMutants,
+    ...payoutMutants,
     ...transactionMutants,
     ...raftMutants,
     ...partitionMutants,

@@ -301,8 +301,8 @@ const changes: readonly Mutant[] = [
   one(
     'an increment is lost',
     'server/dist/src/core/partition/transactions/plan.js',
-    'const sum = incremented(old, field, delta, fields);',
-    'const sum = this.#state.appliedIndex % 4 === 0 ? { bytes: old.slice() } : incremented(old, field, delta, fields);',
+    ': incremented(old, action.field, action.delta, fields);',
+    ': this.#state.appliedIndex % 4 === 0 ? { bytes: old.slice() } : incremented(old, action.field, action.delta, fields);',
   ),
   one(
     'a write hands its tuple to an operation that is not admitted',

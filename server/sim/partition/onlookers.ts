@@ -32,7 +32,7 @@ const looking: Partial<WorkloadOptions> = {
     increment: 0,
     count: 10,
     renew: 0,
-    cancel: 0,
+    delete: 0,
   },
 };
 

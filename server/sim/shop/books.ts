@@ -37,8 +37,8 @@ export class Books {
   /** By the unique text of a job: the delay with which it was written, in ms. */
   readonly delays: Map<string, number> = new Map();
   readonly claims: Claimed[] = [];
-  /** Jobs that a client has tried to stop, and when the first stop was confirmed: Infinity if none was. */
-  readonly stops: Map<TupleId, number> = new Map();
+  /** Jobs that a client has tried to cancel, and when the first cancel was confirmed: Infinity if none was. */
+  readonly cancels: Map<TupleId, number> = new Map();
   /** By the unique text of a result: the claim that has tried to write it. */
   readonly results: Map<string, StoredTuple> = new Map();
   /** The ends of jobs whose removal from the history was confirmed. See `endText`. */
@@ -65,9 +65,9 @@ export class Books {
     return this.claims.find(({ tuple }) => tuple.id === id && tuple.revision === revision);
   }
 
-  /** When a stop of the job was confirmed. Infinity if none was. */
-  stoppedAt(id: TupleId): number {
-    return this.stops.get(id) ?? Number.POSITIVE_INFINITY;
+  /** When a cancel of the job was confirmed. Infinity if none was. */
+  cancelledAt(id: TupleId): number {
+    return this.cancels.get(id) ?? Number.POSITIVE_INFINITY;
   }
 }
 
@@ -82,5 +82,5 @@ export function fieldsOf({ bytes }: Pick<StoredTuple, 'bytes'>): {
 
 /** Such an event shows the state that the tuple had. */
 export function isRemoval({ kind }: SpaceEvent): boolean {
-  return kind === 'taken' || kind === 'completed' || kind === 'cancelled' || kind === 'expired';
+  return ['taken', 'completed', 'cancelled', 'deleted', 'expired'].includes(kind);
 }

@@ -38,7 +38,7 @@ export function checkShop(shop: ShopAtRest): void {
     checkContent(shop, claimed);
     const original = shop.books.originalOf(claimed.tuple);
     if (claimed.tuple.job?.cause === 'failed') checkExhausted(shop, claimed);
-    if (original === undefined) checkStop(shop, claimed);
+    if (original === undefined) checkCancel(shop, claimed);
     else checkCopy(shop, claimed, original);
     if (shop.hasAllEvents) checkFairness(shop, claimed);
   }
@@ -52,7 +52,7 @@ export function checkShop(shop: ShopAtRest): void {
     if (!shop.hasAllEvents) continue;
     checkDebouncing(shop, events);
     checkLimits(shop, events);
-    countStops(shop, events);
+    countCancels(shop, events);
   }
 }
 
@@ -61,7 +61,8 @@ function checkContent({ books, record }: ShopAtRest, { tuple }: Claimed): void {
   const written = books.writes.get(fieldsOf(tuple).unique);
   if (written === undefined || Buffer.compare(written.bytes, tuple.bytes) !== 0)
     record.say('content', `tuple ${tuple.id} was claimed with bytes that no client has written`);
-  else if (written.trace !== tuple.trace)
+  // A run that finishes with its old tuple has the trace of the newer put.
+  else if (written.trace !== tuple.trace && !tuple.job?.isReplaced)
     record.say('content', `tuple ${tuple.id} has the trace ${tuple.trace}, not ${written.trace}`);
 }
 
@@ -72,48 +73,48 @@ function checkCopy({ record }: ShopAtRest, { tuple }: Claimed, original: Origina
   if (original.isDead) say('was claimed, although its original is dead');
   if (original.dueMs !== undefined) say('was claimed during its delay');
   if ((tuple.failures ?? 0) < original.failures) say('has lost failures');
-  const stop = tuple.job?.cause === 'failed' ? undefined : tuple.job?.endingReason;
-  if (stop !== original.stop) say(`has the stop ${stop}`);
+  const reason = tuple.job?.cause === 'failed' ? undefined : tuple.job?.endingReason;
+  if (reason !== original.endingReason) say(`is ending because of ${reason}`);
   const hasStep = tuple.job?.steps.some(({ name }) => name === 'copied') ?? false;
   if (hasStep !== original.steps.length > 0) say('has other steps than its original');
 }
 
 /** Semantics 5.26 and 5.27. */
-function checkStop({ books, record }: ShopAtRest, { askedAt, canEnd, tuple }: Claimed): void {
-  const say = (text: string): void => record.say('stops', `job ${tuple.id} ${text}`);
+function checkCancel({ books, record }: ShopAtRest, { askedAt, canEnd, tuple }: Claimed): void {
+  const say = (text: string): void => record.say('cancels', `job ${tuple.id} ${text}`);
   if (tuple.job?.endingReason === undefined) {
-    if (books.stoppedAt(tuple.id) < askedAt) say('was stopped, but a later claim was not told');
+    if (books.cancelledAt(tuple.id) < askedAt) say('was cancelled, but a later claim was not told');
   } else if (!canEnd) say('is ending, but went to a claim that cannot end it');
-  else if (isEndedAsReplaced(tuple)) {
-    if (fieldsOf(tuple).tag !== 'digest') say(`has the stop ${tuple.job.endingReason}`);
-  } else if (tuple.job.cause === 'stopped') {
-    if (books.stops.has(tuple.id)) record.count('a claim ended a stopped job');
-    else say('is stopped, but no client has asked for that');
+  else if (tuple.job.cause === 'cancelled') {
+    if (books.cancels.has(tuple.id) && tuple.job.endingReason === endingReason)
+      record.count('a claim ended a cancelled job');
+    else say('is cancelled, but no client has asked for that');
   }
 }
 
 function checkExhausted({ record }: ShopAtRest, { tuple }: Claimed): void {
   record.count('a claim ended an exhausted job');
   if ((tuple.failures ?? 0) < failuresMax && tuple.job?.endingReason !== finalReason)
-    record.say('stops', `job ${tuple.id} is exhausted after ${tuple.failures} failures`);
+    record.say('cancels', `job ${tuple.id} is exhausted after ${tuple.failures} failures`);
 }
 
 /**
- * Semantics 5.26. A stop is only confirmed while its job exists. So that job is never completed, and only
+ * Semantics 5.26. A cancel is only confirmed while its job exists. So that job is never completed, and only
  * a claim that was told of its end can write results.
  */
 function checkCompletions({ books, record }: ShopAtRest, events: readonly ShopEvent[]): void {
-  const isStopped = ({ id }: StoredTuple): boolean => Number.isFinite(books.stoppedAt(id));
+  const isCancelled = ({ id }: StoredTuple): boolean => Number.isFinite(books.cancelledAt(id));
   for (const { kind, tag, tuple, outcome } of events) {
     const job =
       kind === 'written' && tag === resultTag && books.results.get(fieldsOf(tuple).unique);
     if (job) record.count('a job wrote a result');
-    if (job && isStopped(job) && outcomeOf(job) === 'completed')
-      record.say('stops', `job ${job.id} has written the result ${tuple.id} after its stop`);
+    if (job && isCancelled(job) && outcomeOf(job) === 'completed')
+      record.say('cancels', `job ${job.id} has written the result ${tuple.id} after its cancel`);
     if (kind !== 'completed' && outcome === undefined) continue;
-    if (kind === 'completed' && isStopped(tuple))
-      record.say('stops', `job ${tuple.id} was completed after its stop`);
-    const expected = outcomeOf(books.claimOf(tuple)?.tuple);
+    if (kind === 'completed' && isCancelled(tuple))
+      record.say('cancels', `job ${tuple.id} was completed after its cancel`);
+    if (tuple.state !== 'claimed') record.count('a cancelled job left without a claim');
+    const expected = expectedOutcome(books, tuple);
     if ((outcome ?? kind) !== expected)
       record.say(
         'outcomes',
@@ -122,7 +123,7 @@ function checkCompletions({ books, record }: ShopAtRest, events: readonly ShopEv
   }
 }
 
-/** A stopped job waits for no delay, except after a claim that has tried to end it (semantics 5.26). */
+/** A cancelled job waits for no delay, except after a claim that has tried to end it (semantics 5.26). */
 function checkWaiting(
   { books, record, space }: ShopAtRest,
   { tuples, jobs }: PartitionState,
@@ -131,25 +132,25 @@ function checkWaiting(
     if (tuples.rows.stubBytes(row) > 0) record.count('a job was in a file');
     if (jobs.get(row)?.ending?.hasBegun === true) continue;
     const id = tuples.idOf(row);
-    if (tuples.rows.isDelayedOrWaiting(row) && Number.isFinite(books.stoppedAt(id)))
-      record.say('stops', `job ${id} was stopped, but is still ${tuples.rows.state(row)}`);
+    if (tuples.rows.isDelayedOrWaiting(row) && Number.isFinite(books.cancelledAt(id)))
+      record.say('cancels', `job ${id} was cancelled, but is still ${tuples.rows.state(row)}`);
   }
 }
 
-function countStops({ books, record }: ShopAtRest, events: readonly ShopEvent[]): void {
-  for (const [id, stoppedAt] of books.stops) {
-    if (!Number.isFinite(stoppedAt)) continue;
+function countCancels({ books, record }: ShopAtRest, events: readonly ShopEvent[]): void {
+  for (const [id, cancelledAt] of books.cancels) {
+    if (!Number.isFinite(cancelledAt)) continue;
     const own = events.filter(({ tuple }) => tuple.id === id);
-    const [before, last] = own.filter(({ seenAt }) => seenAt < stoppedAt).slice(-2);
-    if (last?.kind === 'claimed') record.count('a job was stopped during its claim');
+    const [before, last] = own.filter(({ seenAt }) => seenAt < cancelledAt).slice(-2);
+    if (last?.kind === 'claimed') record.count('a job was cancelled during its claim');
     if (last?.kind === 'ready' && (before?.tuple.job?.dueMs ?? 0) > last.timestampMs)
-      record.count('a delayed job was stopped');
+      record.count('a delayed job was cancelled');
     if (own.some(({ kind }, at) => kind === 'dead' && own[at - 1]?.tuple.state === 'ready'))
-      record.count('a stopped job died in another take');
+      record.count('a cancelled job died in another take');
   }
 }
 
-/** A completed job counts as stopped or failed exactly if its claim was told so (semantics 13.2). */
+/** A completed job counts as cancelled or failed exactly if its claim was told so (semantics 13.2). */
 function checkOutcomes({ books, record, space }: ShopAtRest, state: PartitionState): void {
   const history = state.finished.spaces.get(space);
   if (history === undefined) return;
@@ -159,9 +160,9 @@ function checkOutcomes({ books, record, space }: ShopAtRest, state: PartitionSta
   for (const job of finishedJobsIn(state, history)) {
     const { outcome, tuple } = job;
     if (books.removed.has(endText(job))) record.say('outcomes', `job ${tuple.id} was not removed`);
-    if (outcome !== 'completed' && outcome !== 'stopped' && outcome !== 'failed') continue;
-    const expected = outcomeOf(books.claimOf(tuple)?.tuple);
-    if (outcome === 'stopped') record.count('a history had a stopped job');
+    if (outcome !== 'completed' && outcome !== 'cancelled' && outcome !== 'failed') continue;
+    const expected = expectedOutcome(books, tuple);
+    if (outcome === 'cancelled') record.count('a history had a cancelled job');
     if (outcome !== expected)
       record.say('outcomes', `the history has job ${tuple.id} as ${outcome}, not as ${expected}`);
   }
@@ -209,10 +210,13 @@ function checkStart(
   const say = (text: string): void => record.say('debouncing', `job ${id} ${text}`);
   const claimed = books.claimOf(tuple)?.tuple;
   if (claimed === undefined) return false;
-  if (outcomeOf(claimed) !== 'completed') {
-    if (isEndedAsReplaced(claimed)) record.count('a claim ended a replaced job');
+  const isEnding = outcomeOf(claimed) !== 'completed';
+  if (fieldsOf(claimed).unique !== fieldsOf(tuple).unique) {
+    if (isEnding || claimed.job?.steps.length) record.count('a replaced job continued its run');
+    else say('was retried without steps after a put had replaced it');
     return isNew;
   }
+  if (isEnding) return isNew;
   if (books.delays.get(fieldsOf(tuple).unique) === longDelayMs) say('was started during its delay');
   if (isNew && tuple.deliveries > 0) say('was retried after a put had replaced it');
   return false;
@@ -290,10 +294,12 @@ function checkFairness(
 /** How a job ends if this claim completes it. */
 function outcomeOf(claimed: StoredTuple | undefined): string {
   if (claimed?.job?.endingReason === undefined) return 'completed';
-  return claimed.job.cause === 'failed' ? 'failed' : 'stopped';
+  return claimed.job.cause === 'failed' ? 'failed' : 'cancelled';
 }
 
-/** Whether a claimed job has a stop that no client has worded. */
-function isEndedAsReplaced(claimed: StoredTuple): boolean {
-  return outcomeOf(claimed) === 'stopped' && claimed.job?.endingReason !== endingReason;
+/** Semantics 5.27: only a cancelled job can end without a claim. */
+function expectedOutcome(books: Books, tuple: StoredTuple): string {
+  if (tuple.state === 'claimed') return outcomeOf(books.claimOf(tuple)?.tuple);
+  const isCancelled = books.cancels.has(tuple.id) || books.originalOf(tuple)?.endingReason;
+  return isCancelled ? 'cancelled' : 'unfinished';
 }

@@ -5,6 +5,7 @@ import type { Definition } from '../../src/schema/gen/log.ts';
 import type { SpaceSettings } from '../../src/schema/gen/map.ts';
 import { Prng } from '../../test/prng.ts';
 import { keyedPaths } from './keyed-checkers.ts';
+import { payoutPaths } from './payout-checkers.ts';
 import { workerPaths } from './workers.ts';
 import { workflowPaths } from './workflow-checkers.ts';
 
@@ -17,13 +18,13 @@ export const shopName = 'shop';
 export const jobTags = ['order', 'digest', 'mail', 'text', 'task'] as const;
 /** The result of a job. No worker takes it. */
 export const resultTag = 'result';
-/** The reason of each stop that a client asks for. */
+/** The reason of each cancel that a client asks for. */
 export const endingReason = 'enough';
 /** The reason of each failure that allows no other attempt. */
 export const finalReason = 'never';
 export const failuresMax = 3;
 export const keysCount = 3;
-/** Longer than any run, so only a stop or a put ends such a delay. In ms. */
+/** Longer than any run, so only a cancel or a put ends such a delay. In ms. */
 export const longDelayMs = 36_000_000;
 
 /** Limits change during a run. No limit allows more tuples at once than this. */
@@ -95,14 +96,16 @@ export const shopPaths: readonly string[] = [
   ...workflowPaths,
   ...workerPaths,
   ...keyedPaths,
-  'a claim ended a stopped job',
+  ...payoutPaths,
+  'a claim ended a cancelled job',
   'a claim ended an exhausted job',
-  'a claim ended a replaced job',
-  'a stop rejected a completion',
+  'a replaced job continued its run',
+  'a cancelled job left without a claim',
+  'a cancel rejected a completion',
   'a job wrote a result',
-  'a stopped job died in another take',
-  'a job was stopped during its claim',
-  'a delayed job was stopped',
+  'a cancelled job died in another take',
+  'a job was cancelled during its claim',
+  'a delayed job was cancelled',
   'a put postponed a job',
   'a put left a started job alone',
   'a replaced job started over',
@@ -112,7 +115,7 @@ export const shopPaths: readonly string[] = [
   'a named reader got events',
   'a named reader was removed',
   'a job was in a file',
-  'a history had a stopped job',
+  'a history had a cancelled job',
   'a history removed old jobs',
   'a block of a history was in a file',
   'jobs were removed from a history',

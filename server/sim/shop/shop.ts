@@ -1,5 +1,5 @@
 /**
- * Clients that mix stops, debouncing, shared limits, fair sharing, traces, copies and named
+ * Clients that mix cancels, debouncing, shared limits, fair sharing, traces, copies and named
  * readers in one space, remove finished jobs and set clocks. They call the routers of random gateways, beside the other clients of a run.
  */
 
@@ -19,6 +19,7 @@ import { Books, fieldsOf } from './books.ts';
 import { checkShop } from './checkers.ts';
 import { type ClaimEnd, endOf } from './ends.ts';
 import { Keyed } from './keyed.ts';
+import { Payouts } from './payouts.ts';
 import { Readers } from './readers.ts';
 import {
   definitionsOf,
@@ -59,7 +60,8 @@ export class Shop {
   readonly #workflows: Workflows;
   readonly #workers: Workers;
   readonly #keyed: Keyed;
-  /** Recent jobs, of which some are stopped. */
+  readonly #payouts: Payouts;
+  /** Recent jobs, of which some are cancelled. */
   readonly #recent: TupleId[] = [];
   readonly #client: RouterClient;
   #uniques = 0;
@@ -75,12 +77,13 @@ export class Shop {
     this.#workflows = new Workflows(place, clients);
     this.#workers = new Workers(place, clients);
     this.#keyed = new Keyed(place, clients);
+    this.#payouts = new Payouts(place, clients);
     place.tap.follow(shopName, (partition, event) => {
       const { kind, tuple, timestampMs: endedAtMs } = event;
       if (fieldsOf(tuple).tag === eventTag) {
         this.#readers.committed(event);
         // Histories leave out the events of named readers.
-        if (kind === 'cancelled')
+        if (kind === 'deleted')
           place.tap.removable.add(endText({ tuple, outcome: kind, endedAtMs }));
         return;
       }
@@ -122,6 +125,7 @@ export class Shop {
     this.#workflows.judge(seen, options.setsClocks);
     this.#workers.judge();
     this.#keyed.judge(options.setsClocks);
+    this.#payouts.judge(seen, options.setsClocks);
   }
 
   async #run(): Promise<void> {
@@ -129,15 +133,17 @@ export class Shop {
     while (this.#client.isOpen && !this.#workflows.create()) await this.#client.pause(100);
     while (this.#client.isOpen && !this.#workers.create()) await this.#client.pause(100);
     while (this.#client.isOpen && !(await this.#keyed.create())) await this.#client.pause(100);
+    while (this.#client.isOpen && !(await this.#payouts.create())) await this.#client.pause(100);
     while (this.#client.isOpen && !(await this.#define())) await this.#client.pause(100);
     const repeat = this.#client.repeat.bind(this.#client);
     await Promise.all([
       this.#workflows.run(repeat),
       this.#workers.run(repeat),
       this.#keyed.run(repeat),
+      this.#payouts.run(repeat),
       ...[1, 2, 3].map(() => repeat(150, () => this.#write())),
       ...[1, 2, 3, 4, 5, 6, 7, 8].map(() => repeat(100, () => this.#work())),
-      repeat(300, () => this.#stop(this.#recent.at(-1 - this.#random.below(8)))),
+      repeat(300, () => this.#cancel(this.#recent.at(-1 - this.#random.below(8)))),
       repeat(4_000, () => this.#define()),
       repeat(400, () => this.#copy()),
       repeat(1_500, () => this.#removeFinished()),
@@ -183,7 +189,7 @@ export class Shop {
     const tag = random.pick([...jobTags, 'order', 'order', 'digest']);
     // One customer has most orders.
     const key = tag === 'order' && random.chance(1, 2) ? 0 : random.below(keysCount);
-    // A long delay would stop an ordered key.
+    // A long delay would block an ordered key.
     const delayMs = random.pick([0, 0, 0, 200, tag === 'task' ? 50 : longDelayMs]);
     const tuple = { ...this.#newTuple(tag, key), delayMs: delayMs || undefined };
     this.#books.delays.set(fieldsOf(tuple).unique, delayMs);
@@ -220,7 +226,7 @@ export class Shop {
       crashes: 0,
       reasons: failures > 0 ? ['earlier'] : [],
       steps: failures > 0 ? [{ kind: 'step', name: 'copied', result: undefined }] : [],
-      stop: random.chance(1, 6) ? endingReason : undefined,
+      endingReason: random.chance(1, 6) ? endingReason : undefined,
     };
     const tuples = [{ ...this.#newTuple(tag, key, original), original }];
     await this.#client.call({ kind: 'write', space, operation: undefined, tuples });
@@ -302,20 +308,21 @@ export class Shop {
     return { bytes, trace, leaseMs: undefined };
   }
 
-  async #stop(tuple: TupleId | undefined): Promise<void> {
+  async #cancel(tuple: TupleId | undefined): Promise<void> {
     if (tuple === undefined) return;
     const books = this.#books;
-    books.stops.set(tuple, books.stoppedAt(tuple));
+    books.cancels.set(tuple, books.cancelledAt(tuple));
     const request = {
       kind: 'cancel',
       space,
       operation: undefined,
       tuple,
-      stop: endingReason,
+      reason: endingReason,
+      deletes: false,
     } as const;
     const answer = await this.#client.call(request);
     if (answer?.kind !== 'removed' || !answer.found) return;
-    books.stops.set(tuple, Math.min(books.stoppedAt(tuple), books.now()));
+    books.cancels.set(tuple, Math.min(books.cancelledAt(tuple), books.now()));
   }
 
   async #work(): Promise<void> {
@@ -327,10 +334,10 @@ export class Shop {
     const job = await this.#claim(tag, waitMs, isFair || random.chance(1, 2));
     if (job === undefined) return;
     await this.#client.pause(random.pick([20, 400]));
-    // The checker expects a copy to have the stop of its original.
+    // The checker expects a copy to have the ending of its original.
     const isCopy = this.#books.originalOf(job) !== undefined;
-    // A put undoes the stop of a digest.
-    if (!isCopy && tag !== 'digest' && random.chance(1, 8)) await this.#stop(job.id);
+    // After a put, a cancelled digest starts over.
+    if (!isCopy && tag !== 'digest' && random.chance(1, 8)) await this.#cancel(job.id);
     if (random.chance(1, 2))
       await this.#settle(job, { kind: 'step', name: 'charge', result: undefined });
     // Then the claim times out.
@@ -368,11 +375,11 @@ export class Shop {
     const answer = await this.#client.call(endOf(space, job, outcome));
     if (answer === undefined || !('reason' in answer) || answer.reason !== 'JOB_CANCELLED') return;
     const { record } = this.#place;
-    if (outcome.kind !== 'complete' || !this.#books.stops.has(job.id)) {
-      record.say('stops', `job ${job.id} could not ${outcome.kind} because of a stop`);
+    if (outcome.kind !== 'complete' || !this.#books.cancels.has(job.id)) {
+      record.say('cancels', `job ${job.id} could not ${outcome.kind} because of a cancel`);
       return;
     }
-    record.count('a stop rejected a completion');
+    record.count('a cancel rejected a completion');
     await this.#client.call(endOf(space, job, { kind: 'release', retryMs: 0 }));
   }
 }

@@ -5,6 +5,7 @@ import { described } from '../../src/core/partition/jobs/described.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import type { RunRecord } from '../run-record.ts';
+import { isRemoval } from './books.ts';
 import {
   type AskedSweep,
   type AskedWait,
@@ -25,8 +26,8 @@ export const workflowPaths = [
   'a wait took several matches',
   'a take got a tuple that jobs can wait for',
   'a job still waited at rest',
+  'a sweep deleted a job',
   'a sweep cancelled a job',
-  'a sweep stopped a job',
   'a sweep retried a job',
   'a sweep caught the next stage of a job',
   'a claim ended a late job',
@@ -98,12 +99,12 @@ function checkMatches({ books, record, left }: Run): void {
   }
 }
 
-/** Events have no steps. Returns a topic for each signal that a job can have taken just before it was cancelled. */
+/** Events have no steps. Returns a topic for each signal that a job can have taken just before it was deleted. */
 function unseenMatches(books: WorkflowBooks): number[] {
   return books.claims.flatMap((claim) => {
     const { tuple, wait } = claim;
     const end = books.eventsOf(tuple).at(-1);
-    const hadWoken = end?.kind === 'cancelled' && !['waiting', 'delayed'].includes(end.tuple.state);
+    const hadWoken = end?.kind === 'deleted' && !['waiting', 'delayed'].includes(end.tuple.state);
     if (!wait?.signals || !hadWoken || books.claimsOf(tuple).at(-1) !== claim) return [];
     return Array<number>(wait.count).fill(wait.signals.owner);
   });
@@ -143,7 +144,7 @@ function checkWake(
   const steps = later.map(stepOf);
   const results = steps.map((step) => step && (step.tuples ?? []).map(decodeFields));
   if (new Set(results.map((each) => JSON.stringify(each))).size > 1) say('its result has changed');
-  // A stop or a deadline can end the wait at any time.
+  // A cancel or a deadline can end the wait at any time.
   if (later[0] === undefined || later[0].tuple.job?.endingReason !== undefined) return;
   const [taken] = results;
   const { signals, count, timeoutMs = Number.POSITIVE_INFINITY } = wait;
@@ -181,9 +182,9 @@ function checkSweeps(run: Run, events: readonly WorkflowEvent[]): void {
   const sweeps = books.sweeps.filter((sweep) => isSelected(sweep, written));
   const wasAsked = (kind: AskedSweep['kind']): boolean =>
     sweeps.some((sweep) => sweep.kind === kind && sweep.askedAt < last.seenAt);
-  if (last.kind === 'cancelled' && last.outcome === undefined) {
-    if (wasAsked('cancel')) record.count('a sweep cancelled a job');
-    else say('was cancelled, but no sweep matches it');
+  if (last.kind === 'deleted') {
+    if (wasAsked('delete')) record.count('a sweep deleted a job');
+    else say('was deleted, but no sweep matches it');
   }
   for (const sweep of sweeps) {
     const { kind, askedAt, answeredAt } = sweep;
@@ -197,7 +198,7 @@ function checkSweeps(run: Run, events: readonly WorkflowEvent[]): void {
   }
 }
 
-/** When a cancel or a stop is answered, this job and its matching next stages must be gone or ending. */
+/** When a cancel or a delete is answered, this job and its matching next stages must be gone or ending. */
 function checkEscape(
   run: Run,
   sweep: AskedSweep,
@@ -208,7 +209,7 @@ function checkEscape(
   const last = events.at(-1);
   if (last === undefined || !isSelected(sweep, last)) return;
   const { kind, tuple, seenAt } = last;
-  const isGone = kind === 'completed' || kind === 'cancelled';
+  const isGone = isRemoval(last);
   if (isGone && seenAt < answeredAt) {
     const next = seenAt > sweep.askedAt && books.claimOf(tuple)?.result;
     if (kind !== 'completed' || !next) return;
@@ -220,7 +221,7 @@ function checkEscape(
   const since = [...claims.map((each) => each.tuple), ...left.filter(({ id }) => id === tuple.id)];
   const isEnding =
     kind !== 'completed' && since.every(({ job }) => job?.endingReason !== undefined);
-  if (sweep.kind === 'stop' && isEnding) record.count('a sweep stopped a job');
+  if (sweep.kind === 'cancel' && isEnding) record.count('a sweep cancelled a job');
   else record.say('sweeps', `job ${tuple.id} has escaped a ${sweep.kind} of tenant ${sweep.owner}`);
 }
 
@@ -232,7 +233,7 @@ function checkDeadline(
   const say = (text: string): void => record.say('deadlines', `job ${tuple.id} ${text}`);
   if (setsClocks) return;
   for (const { kind, tuple: its, timestampMs } of books.eventsOf(tuple)) {
-    // A sweep can cancel or stop a claimed job at any time.
+    // A sweep can cancel or delete a claimed job at any time.
     if (its.revision !== tuple.revision || (kind !== 'claimed' && kind !== 'completed')) continue;
     // With a result in another partition, the deadline is checked when the commit is prepared, before its event.
     if (kind === 'completed' && result !== undefined) continue;
@@ -258,7 +259,7 @@ function checkPriority({ books, record }: Run, { askedAt, tuple }: WorkflowClaim
   for (const events of books.events.values()) {
     const last = events.findLast(({ place }) => place.revision <= tuple.revision);
     if (last?.key !== key || last.seenAt > askedAt) continue;
-    if (last.tuple.state !== 'ready' || last.kind === 'cancelled') continue;
+    if (last.tuple.state !== 'ready' || isRemoval(last)) continue;
     if (rivals.some(({ endedAt }) => endedAt > last.seenAt)) continue;
     if (tag === 'flow' && last.tag === 'rush')
       record.say('priorities', `a take got job ${tuple.id}, although ${last.tuple.id} was ready`);

@@ -27,7 +27,7 @@ const space = { name: 'pipelines' };
 const jobTags = ['flow', 'rush'] as const;
 const keysCount = 4;
 const tenants = [0, 1, 2];
-/** No sweep cancels or stops the jobs of this tenant, so they can wait until the end. */
+/** No sweep cancels or deletes the jobs of this tenant, so they can wait until the end. */
 const patientTenant = 0;
 /** Many waits and takes compete for the signals of this topic. Each other topic is the number of a job. */
 const sharedTopic = 0;
@@ -194,7 +194,7 @@ export class Workflows {
     const change: JobChange =
       owner === patientTenant || random.chance(1, 5)
         ? { kind: 'retry', retryMs: 0 }
-        : { kind: random.pick(['cancel', 'stop'] as const), reason: 'swept' };
+        : { kind: random.pick(['delete', 'cancel'] as const), reason: 'swept' };
     const sweep: AskedSweep = {
       kind: change.kind,
       key: random.chance(1, 4) ? random.below(keysCount) : undefined,

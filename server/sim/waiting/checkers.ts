@@ -78,7 +78,7 @@ export function checkNoneLeft(
     const say = (why: string): void =>
       record.say('left waiting', `site ${site}: ${describe(waiter)} still waits, although ${why}`);
     if (waiter.readsNotice && hasNotice) say('the notice that it has read has changed');
-    else if (waiter.leftMs < Infinity) say('it was stopped or has timed out');
+    else if (waiter.leftMs < Infinity) say('it was cancelled or has timed out');
     else if (!lacks(waiter) && !isHeldUp(waiter)) say('its things are free');
     else record.count('a waiter was rightly left waiting');
   }

@@ -66,18 +66,18 @@ export class Contender {
     else await this.#transact(undefined);
   }
 
-  /** Stops or cancels its job, or cancels its call. */
+  /** Cancels or deletes its job, or cancels its call. */
   async quit(): Promise<void> {
     const { waiter } = this;
     const calls = this.#calls;
     waiter.leftMs = Math.min(waiter.leftMs, calls.nowMs);
     while (waiter.isJob && this.#job === undefined) await calls.sleep(retryMs);
     if (this.#job !== undefined) {
-      // A cancelled job would take the tuples of its step with it.
-      const stops = waiter.wants[0]?.verb === 'waitFor' || calls.random.chance(1, 2);
-      const how = stops ? { stop: 'stopped' } : { reason: 'cancelled' };
+      // A deleted job would take the tuples of its step with it.
+      const deletes = waiter.wants[0]?.verb !== 'waitFor' && calls.random.chance(1, 2);
+      const how = { reason: 'quit', deletes };
       await this.#decide({ kind: 'cancel', space, operation: undefined, tuple: this.#job, ...how });
-      if (stops) return;
+      if (!deletes) return;
     }
     this.#isCancelled = true;
     this.#open?.cancel();
