@@ -91,8 +91,11 @@ export const suites = {
       `${sim} --world raft --seeds 200 ${newSeed}`,
       `${sim} --world node --seeds 2 ${newSeed}`,
       `${sim} --world partition --seeds 2`,
+      `${sim} --world partition --profile shop --seeds 2`,
       // Seed 3 has a long outage.
       `${sim} --world cluster --seeds 4`,
+      // Seed 2 has the shop.
+      `${sim} --world cluster --profile splits --seeds 2`,
       `${sim} --world cluster --profile waiting --seeds 2`,
     ],
   },
@@ -167,6 +170,8 @@ export const suites = {
       ...['raft', 'storage', 'node', 'partition', 'cluster'].map(
         (world) => `${sim} --world ${world} --minutes 10 ${newSeed}`,
       ),
+      // Seed 2 has the shop.
+      `${sim} --world cluster --profile splits --seeds 2`,
       `${sim} --world cluster --profile waiting --minutes 10 ${newSeed}`,
       `${torture} --rounds 20 ${newSeed}`,
       `${torture} --rounds 20 --nodes 3 ${newSeed}`,

@@ -35,7 +35,7 @@ const keyedTags = [
 export const splitPaths: readonly string[] = [
   'a partition has split',
   'a split was between slots',
-  ...['plain', 'jobs', 'bank', 'shop', 'pipelines', 'work', 'keyed'].map(
+  ...['plain', 'jobs', 'bank', 'shop', 'pipelines', 'work', 'keyed', 'payouts'].map(
     (name) => `a split was between keys of ${name}`,
   ),
   'a partition has rejected a split',
