@@ -68,7 +68,13 @@ export class DiskFiller implements RouterPort {
       const removals = this.#kept
         .splice(0, atOnce)
         .map(({ partition, tuple }) =>
-          this.#mutate(partition, { kind: 'cancel', space, tuple, reason: '', deletes: true }),
+          this.#mutate(partition, {
+            kind: 'cancel',
+            space,
+            tuple,
+            reason: 'drained',
+            deletes: true,
+          }),
         );
       await Promise.all(removals);
     }
