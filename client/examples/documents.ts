@@ -83,7 +83,7 @@ const announcer = space.worker(
       await post(WEBHOOK_URL, { key, tenant, name, version, vectors });
     });
   },
-  { concurrency: 10, onDead: () => [] }, // `onDead` removes the jobs that `deleteTenant` stops
+  { concurrency: 10, onDead: () => [] }, // `onDead` removes the jobs that `deleteTenant` cancels
 );
 
 const server = createServer((request, response) => {
@@ -116,7 +116,7 @@ async function route(request: IncomingMessage): Promise<number> {
 async function deleteTenant(tenant: string): Promise<void> {
   // This also removes the results that running jobs write meanwhile.
   await space.delete([t.not('announce'), tenant, t.rest]);
-  // `cancel` would not wait for a webhook that is being sent. A stopped job stays until it has ended.
+  // `delete` would not wait for a webhook that is being sent. A cancelled job stays until it has ended.
   await space.cancel(['announce', tenant, t.rest], { reason: 'the tenant was deleted' });
   while ((await space.count(['announce', tenant, t.rest])) > 0) await pause(100);
 }

@@ -23,7 +23,7 @@ const notes = `
 
 Workers of the SDK need \`take\`, and \`write\` for their results. Without \`read\`, they do not warn of [stranded jobs](../guides/change-a-job.md#find-and-repair-stranded-jobs).
 
-\`cancel\`, \`stop\` and \`redrive\` of the SDK need \`take\`.
+\`cancel\`, \`delete\` and \`redrive\` of the SDK need \`take\`.
 
 ## What each right shows
 

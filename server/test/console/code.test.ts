@@ -30,10 +30,13 @@ test('copied code does what the buttons do, whatever the tuples contain', async 
   await jobs.write(['other']);
   const { codes, matches } = await calls.code({ search: { space, q: '' }, ids });
   t.is(matches, hostile.length);
-  const [find, , cancel] = codes;
+  const [find, retry, cancel, remove] = codes;
   t.is((await run(find?.command, node.url)).split('\n').length - 1, hostile.length);
   t.true((await run(find?.program, node.url, 'ts')).includes('$(exit 7)'));
+  t.is(await run(retry?.program, node.url, 'ts'), '0\n');
   t.is(await run(cancel?.command, node.url), '3\n');
+  t.is(await jobs.count(), 4);
+  t.is(await run(remove?.program, node.url, 'ts'), '3\n');
   t.deepEqual(await jobs.readMany([m.rest]), [['other']]);
 });
 
@@ -48,8 +51,8 @@ test('copied code changes only tuples in the chosen state', async (t) => {
     return codes.find((each) => each.name === name)?.command ?? '';
   };
   t.is(await run(await code('delayed', 'Retry'), node.url), '1\n');
-  t.is(await run(await code('dead', 'Cancel'), node.url), '1\n');
-  t.is(await run(await code('ready', 'Cancel'), node.url), '2\n');
+  t.is(await run(await code('dead', 'Delete'), node.url), '1\n');
+  t.is(await run(await code('ready', 'Delete'), node.url), '2\n');
   t.is(await jobs.count(), 0);
 });
 

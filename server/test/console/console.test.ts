@@ -297,24 +297,42 @@ test.serial(
   },
 );
 
-test.serial(
-  'all tuples that match are cancelled, on all pages and only in this state',
-  async (t) => {
-    await scene.mail.writeMany(Array.from({ length: 150 }, (_, at) => ['fax', at]));
-    await scene.mail.write(['fax', 150], { delayMs: 3_600_000 });
-    await open(`${addresses.tuples}?q=fax,...&state=ready`);
-    await page.getByText('1–100 of 150').waitFor();
-    await page.getByLabel('Select all on this page').check();
-    await page.getByRole('button', { name: 'Select all 150' }).click();
-    await page.getByRole('button', { name: 'Delete…' }).click();
-    await page.getByRole('button', { name: 'Delete 150 jobs' }).click();
-    await said('Deleted 150 jobs');
-    t.is(await scene.mail.count(['fax', m.int], { states: ['ready', 'delayed'] }), 1);
-    await page.getByText('No ready tuple is left in this list').waitFor();
-    t.is(await page.getByText('which field differs').count(), 0);
-    await said('Deleted 150 jobs');
-  },
-);
+test.serial('all tuples that match are deleted, on all pages and only in this state', async (t) => {
+  await scene.mail.writeMany(Array.from({ length: 150 }, (_, at) => ['fax', at]));
+  await scene.mail.write(['fax', 150], { delayMs: 3_600_000 });
+  await open(`${addresses.tuples}?q=fax,...&state=ready`);
+  await page.getByText('1–100 of 150').waitFor();
+  await page.getByLabel('Select all on this page').check();
+  await page.getByRole('button', { name: 'Select all 150' }).click();
+  await page.getByRole('button', { name: 'Delete…' }).click();
+  await page.getByRole('button', { name: 'Delete 150 jobs' }).click();
+  await said('Deleted 150 jobs');
+  t.is(await scene.mail.count(['fax', m.int], { states: ['ready', 'delayed'] }), 1);
+  await page.getByText('No ready tuple is left in this list').waitFor();
+  t.is(await page.getByText('which field differs').count(), 0);
+  await said('Deleted 150 jobs');
+});
+
+test.serial('a cancelled job stays for a worker, and a delete names the lost steps', async (t) => {
+  const { id } = await scene.mail.write(['parcel', 1]);
+  const claim = await scene.mail.claim(['parcel', 1]);
+  await claim.step('charge', () => 7);
+  await t.throwsAsync(claim.step('ship', () => Promise.reject(new Error('no answer'))));
+  await open(`${addresses.tuples}?q=parcel,...`);
+  await page.getByLabel('Select all on this page').check();
+  await page.getByRole('button', { name: 'Cancel…' }).click();
+  await page.getByLabel('A reason for workers').fill('fraud');
+  await page.getByRole('button', { name: 'Cancel 1 job' }).click();
+  await said('Cancelled 1 job. A worker will end it');
+  await page.getByText('being cancelled: fraud').waitFor();
+  await page.locator('a[data-row]').click();
+  await page.getByText('Steps begun').waitFor();
+  await page.getByRole('button', { name: 'Delete…' }).click();
+  await page.getByText('These steps are lost: charge, ship.').waitFor();
+  await page.getByRole('button', { name: 'Delete 1 job' }).click();
+  await page.getByText('This job was deleted').waitFor();
+  t.is(await scene.mail.delete({ id }), 0);
+});
 
 test.serial('a tag with named fields is a table, which a click sorts', async (t) => {
   await open('/tuples/hall?q=seat');
@@ -336,7 +354,7 @@ test.serial('a tag with named fields is a table, which a click sorts', async (t)
   await page.getByText('price: ').waitFor();
 });
 
-test.serial('all matches of a search are cancelled in two clicks, but no later ones', async (t) => {
+test.serial('all matches of a search are deleted in two clicks, but no later ones', async (t) => {
   const letters = (count: number) => Array.from({ length: count }, (_, at) => ['letter', at]);
   await scene.mail.writeMany(letters(3));
   await open(`${addresses.tuples}?q=letter,...`);

@@ -282,7 +282,8 @@ test('records are put, found and deleted by their keys', async (t) => {
   const some = await tuplet(space, 'get', 'stock', 'oslo,fig', 'rome,fig');
   t.like(some, { code: exitCodes.nothing, out: 'stock,rome,fig,3\n' });
   const remove = ['delete', 'stock', 'rome,fig'];
-  done(t, await tuplet(space, ...remove), 'deleted');
+  t.is((await tuplet(space, ...remove, '--dry-run')).code, exitCodes.usage);
+  done(t, await tuplet(space, ...remove), '1');
   t.is((await tuplet(space, ...remove)).code, exitCodes.nothing);
 });
 
@@ -342,7 +343,7 @@ test.serial(
   },
 );
 
-test('cancel --stop leaves jobs to onDead, and other commands do not work on them', async (t) => {
+test('cancel leaves jobs to onDead, and other commands do not work on them', async (t) => {
   done(t, await tuplet('default', 'space', 'create', 'stopping'), /^created/);
   await using client = await connect(`tuplet://${server.address}`);
   const space = client.space('stopping');
@@ -350,15 +351,42 @@ test('cancel --stop leaves jobs to onDead, and other commands do not work on the
     Array.from({ length: 1_000 }, (_, at) => ['job', at]),
     { delayMs: 3_600_000 },
   );
-  const stop = (...args: string[]) => tuplet('stopping', 'cancel', '--stop', ...args);
-  done(t, await stop('job,...', '--reason', 'too late'), '1000');
+  const cancel = (...args: string[]) => tuplet('stopping', 'cancel', ...args);
+  const first = await cancel('job,...', '--reason', 'too late', '--limit', '1');
+  t.like(first, { code: 0, out: '1\n' });
+  t.regex(first.said.join(), /a worker will end each/);
+  t.is((await cancel('job,...', '--reason', 'too late', '--limit', '1')).out, '1\n');
+  t.is((await cancel('job,...', '--reason', 'too late')).out, '998\n');
   done(t, await tuplet('stopping', 'read', 'job,0', '-o', 'json'), /"reason":"too late"/);
   const onDead = (_: unknown, reason: string) => [['ended', reason]];
   space.worker(['job', 0], () => t.fail(), { onDead });
   await space.take(['ended', 'too late']);
   t.is(await space.takeIfExists(['job', 1]), undefined);
-  t.deepEqual(await stop('job,0'), { code: 3, out: '0\n', said: [] });
-  t.is((await stop('job,...', '--limit', '1')).code, 2);
+  t.deepEqual(await cancel('job,0'), { code: 3, out: '0\n', said: [] });
+});
+
+test('job and jobs show that a job is being cancelled, and what it has begun', async (t) => {
+  const name = await spaceFor(t, 'ending');
+  await using client = await connect(`tuplet://${server.address}`);
+  const space = client.space(name);
+  await space.define('pay', { key: 1, unique: true });
+  const { id } = await space.write(['pay', 1, 100]);
+  const claim = await space.claim(['pay', 1, m.int]);
+  await claim.step('debit', () => 7);
+  await t.throwsAsync(claim.step('wire', () => Promise.reject(new Error('no answer'))));
+  await space.put(['pay', 1, 50], { delayMs: 0 });
+  const story =
+    /this run began with pay,1,100\n\nFINISHED STEP +RESULT\ndebit +7\n\nBEGUN STEP\nwire\n/;
+  done(t, await tuplet(name, 'job', String(id)), story);
+  const other = await space.write(['pay', 2, 10]);
+  await space.cancel(['pay', m.rest], { reason: 'fraud' });
+  done(t, await tuplet(name, 'job', String(id)), /being cancelled: fraud\nclaimed by/);
+  const job = () => tuplet(name, 'job', String(other.id));
+  done(t, await job(), /being cancelled: fraud\nready, waits for a worker to end it/);
+  const rows = /cancelled +ready +pay,2,10 +fraud\ncancelled +claimed +wire +pay,1,\d+ +fraud/;
+  done(t, await tuplet(name, 'jobs'), rows);
+  done(t, await tuplet(name, 'delete', 'pay,2,*'), '1');
+  done(t, await job(), /\ndeleted .* ago/);
 });
 
 test('failures are grouped by reason, and one group is retried', async (t) => {
@@ -385,7 +413,7 @@ test('failures are grouped by reason, and one group is retried', async (t) => {
   await claim.fail('reset by 10.0.0.3', { retry: false });
   const late = await tuplet('paying', 'read', 'late,1', '--states', 'dead', '-o', 'json');
   const since = JSON.parse(late.out).job.failedAt;
-  done(t, await tuplet('paying', 'cancel', '...', '--since', since), '1');
+  done(t, await tuplet('paying', 'delete', '...', '--since', since), '1');
   done(t, await tuplet('paying', ...redrive, '--dry-run'), '2');
   done(t, await tuplet('paying', 'cancel', 'pay,...', '--dry-run'), '3');
   t.is(await space.count(undefined, { states: ['dead'] }), 3);
@@ -413,13 +441,14 @@ test('a question changes nothing after Ctrl-C, and after yes no more than it has
     return heard.text;
   };
   await write(11);
-  t.regex(await answer('cancel', () => write(1), '\u0003'), /nothing was changed/);
-  t.regex(await answer('cancel --stop', () => write(1)), /13 tuples match now/);
-  await answer('cancel', () => write(12));
+  t.regex(await answer('delete', () => write(1), '\u0003'), /nothing was changed/);
+  await answer('cancel', () => write(1));
+  t.is(await space.cancel(['job', m.int]), 1);
+  await answer('delete', () => write(12));
   t.is(await space.count(), 12);
   for (let left = 12; left > 0; left -= 1)
     await (await space.claim(['job', m.int])).fail('broken', { retry: false });
-  await answer('cancel --failed-with broken', async () => {
+  await answer('delete --failed-with broken', async () => {
     const oldest = await space.readIfExists(['job', m.int], { states: ['dead'] });
     return space.jobs.redrive(metaOf(oldest) as TupleMeta);
   });
@@ -458,19 +487,19 @@ test('dead tuples can be counted, redriven and discarded', async (t) => {
   await die();
   done(
     t,
-    await tuplet('dying', 'cancel', 'job,...', '--states', 'dead', '-o', 'json'),
+    await tuplet('dying', 'delete', 'job,...', '--states', 'dead', '-o', 'json'),
     '{"count":1}',
   );
-  t.deepEqual(await tuplet('dying', 'cancel', 'job,...', '--states', 'dead'), {
+  t.deepEqual(await tuplet('dying', 'delete', 'job,...', '--states', 'dead'), {
     code: 3,
     out: '0\n',
     said: [],
   });
   done(t, await tuplet('dying', 'write', 'job,1', 'job,3'), /^written/);
   const claim = await space.claim(['job', 1]);
-  done(t, await tuplet('dying', 'cancel', 'job,...', '--reason', 'no more'), '2');
+  done(t, await tuplet('dying', 'delete', 'job,...', '--reason', 'no more'), '2');
   await t.throwsAsync(claim.complete(), { message: /: no more$/ });
-  t.deepEqual(await tuplet('dying', 'cancel', 'job,...'), { code: 3, out: '0\n', said: [] });
+  t.deepEqual(await tuplet('dying', 'delete', 'job,...'), { code: 3, out: '0\n', said: [] });
   done(t, await tuplet('dying', 'write', '--delay', '1h', 'job,2'), /^written/);
   done(t, await tuplet('dying', 'count', '--states', 'ready,delayed'), '1');
   t.is((await tuplet('dying', 'read', 'job,...', '--states', 'ready')).code, 3);
@@ -693,6 +722,7 @@ test('every command has help with examples, and the program has a version', asyn
     ['jobs'],
     ['redrive'],
     ['cancel'],
+    ['delete'],
     ['apply'],
     ['space', 'create'],
     ['space', 'set'],

@@ -151,6 +151,18 @@ test('an agent is told if its results may have been written although its claim i
   t.notRegex(answer, /changed nothing/);
 });
 
+test('an agent is told that its job was cancelled, and the next claim ends it', async (t) => {
+  const { space } = await startHouse(t);
+  const agent = await agentOf(t, space);
+  await space.write(['task', 1]);
+  const { claim } = (await agent.call('claim_tuple', task)) as Claimed;
+  await space.cancel(['task', 1], { reason: 'too late' });
+  const answer = String(await agent.call('complete_claim', { claim, results: [['done']] }));
+  t.regex(answer, /the job was cancelled: too late; no results were written/);
+  t.like(await agent.call('claim_tuple', task), { claim: null });
+  t.is(await space.count(), 0);
+});
+
 test('a tuple is not lost if the agent no longer waits for it', async (t) => {
   const { space } = await startHouse(t);
   const agent = await agentOf(t, space);

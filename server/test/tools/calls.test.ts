@@ -129,8 +129,8 @@ test('selected tuples are changed, or all that match in a state', async (t) => {
   const one = { space, selection: { tuples: first === undefined ? [] : [first] } };
   t.is(await calls.change({ ...one, action: 'redrive' }), 1);
   t.is(await calls.change({ ...one, action: 'redrive' }), 0, 'it has changed');
-  t.is(await calls.change({ ...one, action: 'cancel' }), 0, 'it is no longer dead');
-  t.is(await calls.change({ space, action: 'cancel', selection: dead }), 3);
+  t.is(await calls.change({ ...one, action: 'delete' }), 0, 'it is no longer dead');
+  t.is(await calls.change({ space, action: 'delete', selection: dead }), 3);
   t.is(await jobs.count(), 3);
 });
 

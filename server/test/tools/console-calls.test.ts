@@ -27,19 +27,19 @@ async function fail(jobs: Space, ...reasons: readonly string[]): Promise<void> {
 test('an action for all matches changes no more than the page has shown', async (t) => {
   const { calls, jobs } = await start(t);
   await fail(jobs, ...Array(8).fill('broken'));
-  for (const action of ['cancel', 'redrive'] as const)
+  for (const action of ['delete', 'cancel', 'redrive'] as const)
     for (const filter of [{}, { cause: 'broken' }]) {
       const selection = { search: { space, q: '', ...filter }, max: 1 };
       t.is(await calls.change({ space, action, selection }), 1);
     }
 });
 
-test('a job that was dead on the page is not cancelled after a retry', async (t) => {
+test('a job that was dead on the page is not deleted after a retry', async (t) => {
   const { calls, jobs, list } = await start(t);
   await fail(jobs, 'broken', 'broken');
   const { found } = await list({ state: 'dead' });
   await jobs.jobs.redrive(['pay', 0]);
-  t.is(await calls.change({ space, action: 'cancel', selection: { tuples: found } }), 1);
+  t.is(await calls.change({ space, action: 'delete', selection: { tuples: found } }), 1);
   t.deepEqual(await jobs.readMany([m.rest]), [['pay', 0]]);
 });
 

@@ -211,7 +211,7 @@ test('a step has the same key in a job, its copy, and a copy of that [3.38]', as
   };
   // The copy must get another id than its original.
   const [first] = await source.writeMany([['job'], ['job']]);
-  await source.delete(first ?? 0);
+  await source.delete({ id: first ?? 0 });
   await imported(t, to, await exported(t, from));
   await third.copies.write([
     { tuple: ['job'], original: metaOf(await target.readIfExists(['job'])) ?? {} },

@@ -68,11 +68,11 @@ test('the history of one tuple leaves out the others', async (t) => {
   const house = await startHouse(t);
   const { id } = await house.space.write(['job', 1]);
   await house.space.write(['job', 1]);
-  await house.space.delete(id);
+  await house.space.delete({ id });
   const { page } = await follow(t, house, { template: 'job,1', id, from: 'oldest' });
   t.deepEqual(kindsIn(await page.next()), [
     ['written', 'job,1'],
-    ['cancelled', 'job,1'],
+    ['deleted', 'job,1'],
   ]);
 });
 

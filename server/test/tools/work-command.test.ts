@@ -66,6 +66,18 @@ test('a command that succeeds replaces its tuple with the results', async (t) =>
   t.is(await space.count(undefined, { states: ['ready', 'claimed', 'delayed'] }), 0);
 });
 
+test('a command gets the same idempotency key in each attempt', async (t) => {
+  const script = `echo "$TUPLET_IDEMPOTENCY_KEY" >&2; exit 65`;
+  const { space, stop, code } = await start(t, script);
+  await space.write(['job', 1]);
+  await space.read(['job', 1], { states: ['dead'] });
+  stop();
+  await code;
+  await space.jobs.redrive(['job', 1]);
+  const claim = await space.claim(['job', 1]);
+  t.true(metaOf(claim.tuple)?.job?.reasons[0]?.endsWith(claim.idempotencyKey));
+});
+
 // Alone, because it changes the environment.
 test.serial(
   'a command can connect like its worker, and gets the fencing token apart from the access token',

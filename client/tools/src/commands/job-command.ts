@@ -15,6 +15,7 @@ import { exitCodes } from '../exit.ts';
 import { type Cause, causeOfWait } from '../jobs/causes.ts';
 import { clientsOf, readById, writtenMsOf } from '../jobs/find.ts';
 import { idleWorkers, kindsOf } from '../jobs/kinds.ts';
+import { endingText, finishedSteps, inputText } from '../jobs/progress.ts';
 import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent.ts';
 import { placeOf } from '../jobs/wait-queues.ts';
 import { waitText } from '../jobs/wait-text.ts';
@@ -72,9 +73,12 @@ export async function storyOf(
   const tuple = live ?? events.at(-1)?.tuple;
   if (tuple === undefined) return undefined;
   const status = live === undefined ? endText(events) : await statusOf(client, space, live);
-  const { reasons = [], steps = [] } = (live && metaOf(live)?.job) ?? {};
+  const job = metaOf(live)?.job;
+  const { reasons = [], begunSteps = [] } = job ?? {};
+  const [steps, input] = [finishedSteps(job), inputText(job)];
   const parts = [
     `${formatTuple(tuple as Writable[])}\n${status}`,
+    input !== undefined && `this run began with ${input}`,
     reasons.length > 0 &&
       table(
         ['LAST FAILURES'],
@@ -87,6 +91,11 @@ export async function storyOf(
           name,
           result === undefined ? '' : shortened(formatValue(result as Writable)),
         ]),
+      ),
+    begunSteps.length > 0 &&
+      table(
+        ['BEGUN STEP'],
+        begunSteps.map((name) => [name]),
       ),
     events.length > 0 &&
       table(
@@ -131,6 +140,17 @@ function endText(events: readonly AnyEvent[]): string {
 
 /** Says what a job that is still in its space waits for. */
 export async function statusOf(client: Client, space: Space, tuple: Tuple): Promise<string> {
+  const { state, job } = metaOf(tuple) ?? {};
+  if (job?.ending === undefined) return stateText(client, space, tuple);
+  const next = job.canEnd ? 'a worker with onDead' : 'a worker';
+  const text =
+    state === 'ready'
+      ? `ready, waits for ${next} to end it`
+      : await stateText(client, space, tuple);
+  return `${endingText(job.ending, state === 'dead')}\n${text}`;
+}
+
+async function stateText(client: Client, space: Space, tuple: Tuple): Promise<string> {
   const { id = 0, state = 'ready', job } = metaOf(tuple) ?? {};
   const since = (ms: number): string => ageText(Date.now() - ms);
   const reason = job?.reasons.at(-1);

@@ -21,9 +21,9 @@ import { formatTuple } from '../language/format.ts';
 import { templateIn } from '../language/named.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
 import { say } from '../terminal.ts';
+import { addChangeCommands } from './change-commands.ts';
 import { notCounted } from './cluster-status.ts';
 import { addJob } from './job-command.ts';
-import { addChangeCommands } from './redrive-cancel-commands.ts';
 
 interface Summary {
   readonly state: TupleState;
@@ -41,7 +41,7 @@ interface JobsOptions {
   readonly since?: Date;
 }
 
-/** Maximum number of claims to list, and of failed tuples. */
+/** Maximum number of claims to list, of failed tuples, and of ending jobs. */
 const listed = 20;
 
 export function addJobsCommands(program: Command): void {
@@ -61,7 +61,7 @@ States:
   claimed  a worker has claimed it
   waiting  waits for other tuples; \`tuplet job\` shows for which
   delayed  becomes ready later: written with a delay, asleep, or pausing before a retry
-  dead     has failed too often or permanently; see \`tuplet redrive\` and \`tuplet cancel\`
+  dead     has failed too often or permanently; see \`tuplet redrive\`, \`cancel\` and \`delete\`
   handed   taken, but not yet acknowledged
   records  ready tuples with a unique key that are no jobs; without the observe right, they count as ready
 
@@ -69,6 +69,8 @@ Tuples that have failed are listed with the reason for their last failure, the d
 the errors that workers reported. CRASHES counts the times a worker died, lost its connection or timed out. In a
 space without an error limit (\`--max-errors 0\`), such as one for locks, a tuple whose worker
 has crashed is ready again and not listed.
+
+ENDING lists the jobs that are cancelled, late or expired, or have failed for good. They stay until a worker ends them.
 
 CLIENT is the worker's name: by default, its host name and process id. With access control, users without
 the observe right see the worker's session id instead. Users with the observe right but not the
@@ -145,6 +147,9 @@ export async function jobs(
     .toSorted((one, other) => since(one) - since(other))
     .map((tuple) => ({ tuple, client: names.get(metaOf(tuple)?.job?.session ?? 0) }));
   const failed = await failedOf(space, template ?? [t.rest], summaries, maxErrors > 0);
+  const ending = summaries
+    .flatMap(({ state, tuples }) => (state === 'dead' ? [] : tuples))
+    .filter((tuple) => metaOf(tuple)?.job?.ending !== undefined);
   const states = summaries.map(({ state, count, oldestMs }) => {
     const oldest = Number.isFinite(oldestMs) ? new Date(oldestMs).toISOString() : null;
     return [state, { count, oldest }] as const;
@@ -158,8 +163,9 @@ export async function jobs(
         client: name ?? null,
       })),
       failed: failed.map(({ state, tuple }) => ({ state, ...tupleJson(tuple) })),
+      ending: ending.map(tupleJson),
     },
-    text: showJobs(summaries, records.count, claims, failed),
+    text: showJobs(summaries, records.count, claims, failed, ending),
   };
 }
 
@@ -196,7 +202,13 @@ async function observed(
   const counts = states.map(([state, { count }]) => [state, String(count)]);
   const missing = notCounted(cluster, 'tuples');
   return {
-    json: { states: Object.fromEntries(states), records: load.records, claims: null, failed: null },
+    json: {
+      states: Object.fromEntries(states),
+      records: load.records,
+      claims: null,
+      failed: null,
+      ending: null,
+    },
     text: [
       table(['STATE', 'TUPLES'], [...counts, ...recordRows(load.records)]),
       ...(missing === undefined ? [] : [missing]),
@@ -237,6 +249,7 @@ function showJobs(
   records: number,
   claims: readonly { readonly tuple: Tuple; readonly client: string | undefined }[],
   failed: Awaited<ReturnType<typeof failedOf>>,
+  ending: readonly Tuple[],
 ): string {
   const ageOf = (ms: number): string => (Number.isFinite(ms) ? formatAge(Date.now() - ms) : '');
   const counts = summaries.map(({ state, count, isCut, oldestMs }) => [
@@ -266,7 +279,20 @@ function showJobs(
       : '';
     parts.push(table(['FAILED', ...failureHeads], rows) + (more || note));
   }
+  if (ending.length > 0) {
+    const rows = ending.slice(0, listed).map(endingCells);
+    const more =
+      ending.length > listed ? '\nthere are more ending jobs: use a narrower template' : '';
+    parts.push(table(['ENDING', 'STATE', 'BEGUN STEPS', 'TUPLE', 'REASON'], rows) + more);
+  }
   return parts.join('\n\n');
+}
+
+function endingCells(tuple: Tuple): readonly string[] {
+  const { state = '', job } = metaOf(tuple) ?? {};
+  const { cause = '', reason = '' } = job?.ending ?? {};
+  const texts = [job?.begunSteps.join(', ') ?? '', formatTuple(tuple as Writable[]), reason];
+  return [cause, state, ...texts.map((text) => shortened(text))];
 }
 
 function recordRows(count: number): readonly (readonly string[])[] {

@@ -1,4 +1,4 @@
-/** `tuplet put`, `get` and `delete`: work with the tuples of a tag that has a unique key. */
+/** `tuplet put` and `get`: work with the tuples of a tag that has a unique key. */
 import type { Writable } from '@tuplet/client';
 import type { Command } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';
@@ -29,7 +29,11 @@ export function addKeyCommands(program: Command): void {
     "put --lease 30m 'session,f3a9,42'",
     "put --delay 5s --max-delay 1m 'index,home'    # debounces a job",
   )
-    .option('--lease <duration>', 'delete the tuple after this time (default: never)', parseLimit)
+    .option(
+      '--lease <duration>',
+      'delete the tuple after this time (default: keep its lease)',
+      parseLimit,
+    )
     .option('--delay <duration>', 'restart the job after this time, which can be 0', parseDuration)
     .option(
       '--max-delay <duration>',
@@ -56,17 +60,10 @@ export function addKeyCommands(program: Command): void {
       return found.includes(undefined) ? exitCodes.nothing : exitCodes.ok;
     }),
   );
-  add('delete <tag> <key>', 'remove the tuple with a key', 'delete user 42').action(
-    withClient(async ({ space, show }, tag: string, key: string) => {
-      const deleted = await space.delete(parseValue(tag) as string, parseValue(key));
-      show({ deleted }, deleted ? 'deleted' : 'no tuple has this key');
-      return deleted ? exitCodes.ok : exitCodes.nothing;
-    }),
-  );
 }
 
 /** Several values become a list. */
-function parseValue(text: string): Writable {
+export function parseValue(text: string): Writable {
   const values = parseTuple(text);
   return values.length === 1 ? (values[0] as Writable) : values;
 }

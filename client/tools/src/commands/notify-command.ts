@@ -22,7 +22,7 @@ import { printed } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
 
 const kinds: readonly EventKind[] = [
-  ...(['written', 'taken', 'returned', 'replaced', 'expired', 'cancelled'] as const),
+  ...(['written', 'taken', 'returned', 'replaced', 'expired', 'cancelled', 'deleted'] as const),
   ...(['claimed', 'completed', 'failed', 'dead', 'ready'] as const),
 ];
 

@@ -68,7 +68,7 @@ function addRun(schedule: Command): void {
     .addHelpText(
       'after',
       `
-Exits with 1 if the job is dead or cancelled. If it does not finish in time, shows what it is waiting for.
+Exits with 1 if the job is dead, cancelled or deleted. If it does not finish in time, shows what it is waiting for.
 ${examples('schedule run sales', 'schedule run backup --wait 10m')}`,
     )
     .action((name: string, options: ClientOptions & { readonly wait: number }) =>

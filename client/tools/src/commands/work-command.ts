@@ -16,7 +16,7 @@ import { parseCount, parseLimit } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import { formatTuple } from '../language/format.ts';
 import { templateIn } from '../language/named.ts';
-import { shortened, tupleJson } from '../output.ts';
+import { shortened, type Tuple, tupleJson } from '../output.ts';
 import { whenInterruptedAgain } from '../signals.ts';
 import { say } from '../terminal.ts';
 import { valueFromJson } from '../value-json.ts';
@@ -55,6 +55,7 @@ The command runs once for each tuple. It reads the tuple from its standard input
 
 It has these environment variables:
   TUPLET_ID                     the tuple's id
+  TUPLET_IDEMPOTENCY_KEY        for other systems: the same in each attempt, and new for each job
   TUPLET_FENCING_TOKEN          a number that is higher for each claim of the tuple
   TUPLET_FAILURES               how many times the tuple has failed
   TUPLET_SERVER, TUPLET_SPACE   so that the command can run tuplet itself; the security
@@ -67,7 +68,7 @@ The tuple stays in the space until the command ends:
   any other       the tuple has failed. It is retried with backoff until it is dead (see \`tuplet jobs\`).
                   The last line of the command's error output is kept as the reason.
 
-If the tuple is cancelled (see \`tuplet cancel\`), the command gets SIGTERM. This is not a failure.
+After \`tuplet cancel\` or \`tuplet delete\` of its tuple, the command gets SIGTERM. This is not a failure.
 
 After Ctrl-C or SIGTERM, the worker waits for the running commands and then stops. A second signal stops the
 commands and returns their tuples to the space.
@@ -261,9 +262,10 @@ async function runFor(
   };
   const { code, reason } = await runCommand({
     command,
-    input: JSON.stringify(tupleJson(claim.tuple)),
+    input: JSON.stringify(tupleJson(claim.tuple as Tuple)),
     environment: {
       TUPLET_ID: String(claim.id),
+      TUPLET_IDEMPOTENCY_KEY: claim.idempotencyKey,
       TUPLET_FENCING_TOKEN: String(claim.token),
       TUPLET_FAILURES: String(claim.failures),
     },

@@ -156,8 +156,12 @@ export interface ShownTuple {
   readonly reasons: readonly string[];
   /** The names of its finished steps. */
   readonly steps: readonly string[];
-  /** Why it is ending. */
-  readonly endingReason: string | undefined;
+  /** The names of the steps that have begun, but have no result. */
+  readonly begunSteps: readonly string[];
+  /** The tuple that its run began with, if a debounced put has replaced that. */
+  readonly input: string | undefined;
+  /** That it is ending, and why. */
+  readonly ending: string | undefined;
   /** What it waits for without a worker. */
   readonly wait: string | undefined;
 }
@@ -231,7 +235,7 @@ export type Selection =
 
 /** What a user can run to do the same as the page. */
 export interface Code {
-  readonly name: 'Find' | 'Retry' | 'Cancel';
+  readonly name: 'Find' | 'Retry' | 'Cancel' | 'Delete';
   /** For a POSIX shell. */
   readonly command: string;
   /** For TypeScript and JavaScript. */
@@ -338,10 +342,10 @@ export interface ConsoleCalls {
   /** Searches the history of a space. Null if it has none. */
   finished(args: WantedJobs): Promise<ShownJobs | null>;
   schedules(args: { readonly space: string }): Promise<readonly ShownSchedule[]>;
-  /** Retries or removes tuples, and returns how many. */
+  /** Retries, cancels or deletes tuples, and returns how many. */
   change(args: {
     readonly space: string;
-    readonly action: 'redrive' | 'cancel';
+    readonly action: 'redrive' | 'cancel' | 'delete';
     readonly selection: Selection;
     readonly reason?: string;
   }): Promise<number>;

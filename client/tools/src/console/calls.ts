@@ -14,7 +14,7 @@ import { defined } from '../defined.ts';
 import { definitionText } from '../definitions.ts';
 import { UsageError } from '../exit.ts';
 import { causeOfWait } from '../jobs/causes.ts';
-import { changeEach, readAll, readById, type Version } from '../jobs/find.ts';
+import { type Action, changeEach, readAll, readById, type Version } from '../jobs/find.ts';
 import { readDefinitions } from '../jobs/held-back.ts';
 import { compared, type Mismatch, mismatchOf } from '../jobs/mismatch.ts';
 import { placeOf, shownQueue } from '../jobs/wait-queues.ts';
@@ -99,7 +99,8 @@ export function consoleCalls(client: Client, feed: Known): ConsoleCalls {
         return changeAll(resolved, action, selection.max, options);
       }
       const { tuples } = selection;
-      const left = action === 'cancel' ? await withoutRetried(client.space(space), tuples) : tuples;
+      const left =
+        action === 'redrive' ? tuples : await withoutRetried(client.space(space), tuples);
       return changeEach(client.space(space), action, left, options);
     },
   };
@@ -115,12 +116,14 @@ async function jobOf(
   if (tuple === undefined) return null;
   const kind = kinds.find((each) => each.space === name && each.tag === tuple[0]);
   const isObserved = spaces.some((each) => each.name === name);
-  const waits = isObserved && metaOf(tuple)?.state === 'ready' && kind?.role !== 'record';
+  const { state, job } = metaOf(tuple) ?? {};
+  const waits =
+    isObserved && state === 'ready' && job?.ending === undefined && kind?.role !== 'record';
   const [table, [shown], cause, place] = await Promise.all([
     tableOf(space, [tuple[0] as Writable]),
     shownTuples(client, [tuple], Number.POSITIVE_INFINITY),
     waits ? causeOfWait(client, { space: name, tuple }, workers, kind) : undefined,
-    metaOf(tuple)?.state === 'waiting' ? placeOf(space, id) : undefined,
+    state === 'waiting' ? placeOf(space, id) : undefined,
   ]);
   return shown === undefined ? null : { ...shown, table, cause, place };
 }
@@ -166,7 +169,7 @@ function scheduleCalls(client: Client): Pick<ConsoleCalls, 'schedules' | 'change
   };
 }
 
-/** Leaves out the tuples that were dead on the page, and no longer are. A cancel ignores the state. */
+/** Leaves out the tuples that were dead on the page, and no longer are. A change by id ignores the state. */
 async function withoutRetried(space: Space, tuples: readonly Version[]): Promise<Version[]> {
   const isRetried = async ({ id, state }: Version): Promise<boolean> => {
     if (state !== 'dead') return false;
@@ -178,7 +181,7 @@ async function withoutRetried(space: Space, tuples: readonly Version[]): Promise
 
 async function changeAll(
   { space, template, states, test }: Resolved,
-  action: 'redrive' | 'cancel',
+  action: Action,
   max: number | undefined,
   options: { readonly reason?: string },
 ): Promise<number> {
@@ -189,7 +192,7 @@ async function changeAll(
   if (test === undefined && max === undefined)
     return action === 'redrive'
       ? space.jobs.redrive(template, { states: wanted })
-      : space.delete(template, { states: wanted, ...options });
+      : space[action](template, { states: wanted, ...options });
   const found: Version[] = [];
   for await (const tuple of readAll(space, template, wanted, action === 'redrive'))
     if (test?.(tuple) !== false && found.push(versionOf(tuple)) === max) break;

@@ -39,7 +39,7 @@ export async function codeSnippet(
 }
 
 interface Action extends Pick<Code, 'name'> {
-  readonly command: 'read' | 'redrive' | 'cancel';
+  readonly command: 'read' | 'redrive' | 'cancel' | 'delete';
   /** Undefined: the default of the command. */
   readonly states: readonly TupleState[] | undefined;
 }
@@ -49,11 +49,12 @@ function actionsFor(state: TupleState | undefined): readonly Action[] {
   const only = state && [state];
   const find = { name: 'Find', command: 'read', states: only ?? tupleStates } as const;
   const cancel = { name: 'Cancel', command: 'cancel', states: only } as const;
+  const remove = { name: 'Delete', command: 'delete', states: only } as const;
   const retry = { name: 'Retry', command: 'redrive', states: only } as const;
   // A client already has these tuples.
   if (state === 'handed') return [find];
   const canRetry = state === undefined || state === 'delayed' || state === 'dead';
-  return canRetry ? [find, retry, cancel] : [find, cancel];
+  return canRetry ? [find, retry, cancel, remove] : [find, cancel, remove];
 }
 
 function commandOf(space: string, { command, states }: Action, template: string): string {
@@ -81,7 +82,7 @@ function programOf(
     const wanted = `${templateSource(parseTemplate(text))}${options ?? ''}`;
     return command === 'read'
       ? `for await (const tuple of space.readEach(${wanted})) ${printing('tuple')}`
-      : printing(`await space.${command}(${wanted})`);
+      : printing(`await space.${command === 'redrive' ? 'jobs.' : ''}${command}(${wanted})`);
   });
   const names = ['float', 'Timestamp'].filter((name) => calls.join().includes(`${name}(`));
   return [

@@ -1,6 +1,7 @@
 /** Converts tuples for the pages, with the names of their workers. */
 import { type Client, metaOf } from '@tuplet/client';
 import { clientsOf } from '../jobs/find.ts';
+import { endingText, finishedSteps, inputText } from '../jobs/progress.ts';
 import { waitText } from '../jobs/wait-text.ts';
 import type { Tuple } from '../output.ts';
 import type { ShownTuple, TupleVersion } from './api.ts';
@@ -17,7 +18,16 @@ export async function shownTuples(
   return tuples.map((tuple) => {
     const meta = metaOf(tuple);
     const { job } = meta ?? {};
-    const { session, errors = 0, crashes = 0, reasons = [], steps = [], ending, wait } = job ?? {};
+    const {
+      session,
+      errors = 0,
+      crashes = 0,
+      reasons = [],
+      begunSteps = [],
+      ending,
+      wait,
+    } = job ?? {};
+    const input = inputText(job);
     const name = session === undefined ? undefined : workers.get(session) || `session ${session}`;
     return {
       ...versionOf(tuple),
@@ -31,8 +41,10 @@ export async function shownTuples(
       claimedMs: job?.claimedAt?.toMilliseconds(),
       worker: name,
       reasons: reasons.map((reason) => cut(reason, lengthMax)),
-      steps: steps.map((step) => cut(step.name, lengthMax)),
-      endingReason: ending?.reason,
+      steps: finishedSteps(job).map((step) => cut(step.name, lengthMax)),
+      begunSteps: begunSteps.map((step) => cut(step, lengthMax)),
+      input: input && cut(input, lengthMax),
+      ending: ending && cut(endingText(ending, meta?.state === 'dead'), lengthMax),
       wait: wait && cut(waitText(wait), lengthMax),
     };
   });

@@ -92,10 +92,17 @@ export function writtenMsOf(tuple: Tuple): number {
 /** A tuple in the version that was read. */
 export type Version = Pick<TupleMeta, 'id' | 'revision' | 'state'>;
 
-/** Retries or removes these tuples, and returns how many. A tuple that has changed is not retried. */
+export type Action = 'redrive' | 'cancel' | 'delete';
+
+/** False if the job is already ending, and no other run follows. */
+export function isCancellable(job: TupleMeta['job']): boolean {
+  return job?.ending === undefined || job.replaced === true;
+}
+
+/** Retries, cancels or deletes these tuples, and returns how many. A tuple that has changed is not retried. */
 export async function changeEach(
   space: Space,
-  action: 'redrive' | 'cancel',
+  action: Action,
   tuples: readonly Version[],
   options: { readonly reason?: string; readonly retryInMs?: number },
 ): Promise<number> {
@@ -104,9 +111,9 @@ export async function changeEach(
   for (let at = 0; at < tuples.length; at += manyMax) {
     const changes = tuples.slice(at, at + manyMax).map(async (one) => {
       if (action === 'redrive') return space.jobs.redrive(one, defined({ retryInMs }));
-      return space.delete(one.id, defined({ reason }));
+      return space[action]({ id: one.id }, defined({ reason }));
     });
-    changed += (await Promise.all(changes)).filter((isDone) => isDone).length;
+    changed += (await Promise.all(changes)).filter((count) => count > 0).length;
   }
   return changed;
 }

@@ -14,7 +14,7 @@ import { pause } from '../pause.ts';
 export type AnyEvent = TupleEvent<Tuple, EventKind>;
 
 /** The events after which a tuple is gone. */
-export const endKinds = ['completed', 'taken', 'cancelled', 'expired'] as const;
+export const endKinds = ['completed', 'taken', 'cancelled', 'deleted', 'expired'] as const;
 
 /** A stream does not say when it has sent all earlier events. It has if it is silent this long, in ms. */
 const silenceMs = 150;

@@ -186,6 +186,10 @@ function addClaimTools(host: Host): void {
       await run(claim);
       if (ends) claims.delete(id);
     } catch (error) {
+      if (error instanceof TupletError && error.reason === 'JOB_CANCELLED') {
+        claims.delete(id);
+        throw new UsageError(`the job was cancelled: ${error.message}; ${afterCancel}`);
+      }
       if (!claim.isLost) throw error;
       claims.delete(id);
       if (error instanceof TupletError && !error.definite) throw error;
@@ -216,7 +220,7 @@ function addClaimTools(host: Host): void {
       }
       const id = `${claim.id}-${claim.token}`;
       claims.set(id, claim);
-      return { claim: id, ...shownTuple(claim.tuple), until: inMinutes(its) };
+      return { claim: id, ...shownTuple(claim.tuple as Tuple), until: inMinutes(its) };
     },
   });
   add(host, 'extend_claim', {
@@ -261,6 +265,7 @@ function addClaimTools(host: Host): void {
   });
 }
 
+const afterCancel = 'no results were written: go on with claim_tuple';
 /** What an agent should do if its claim has ended. */
 const afterLoss =
   'this call has changed nothing, and another agent may do the work now: go on with claim_tuple';

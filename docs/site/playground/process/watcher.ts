@@ -24,6 +24,7 @@ const stageAfter: Readonly<Record<EventKind, Stage>> = {
   taken: 'done',
   expired: 'done',
   cancelled: 'done',
+  deleted: 'done',
   dead: 'dead',
 };
 
@@ -56,7 +57,7 @@ class Board {
     if (!this.#remove(id) && kind === 'returned') tag.done -= 1;
     const stage = stageAfter[kind];
     let note = '';
-    if (kind === 'expired' || kind === 'cancelled') note = kind;
+    if (kind === 'expired' || kind === 'cancelled' || kind === 'deleted') note = kind;
     if (stage === 'waiting' && (state === 'delayed' || state === 'waiting')) note = state;
     if (stage !== 'done' && failures > 0) note = `failed ${failures}×`;
     const text = inspect(tuple, { maxStringLength: 60 }).slice(2, -2).slice(0, 100);

@@ -22,6 +22,7 @@ const kinds: Readonly<Record<EventKind, string>> = {
   failed: 'delayed',
   dead: 'dead',
   cancelled: 'gone',
+  deleted: 'gone',
   expired: 'gone',
 };
 

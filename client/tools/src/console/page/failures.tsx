@@ -166,7 +166,7 @@ function Group({
           {dead > 0 && (
             <Changes
               {...shared}
-              only="cancel"
+              only="end"
               selection={{ search: { ...search, state: 'dead' } }}
               count={dead}
               state="dead"

@@ -11,9 +11,9 @@ const outcomes: Readonly<Record<JobOutcome, string>> = {
   completed: 'claimed',
   taken: 'claimed',
   failed: 'dead',
-  stopped: 'delayed',
+  cancelled: 'delayed',
   dead: 'dead',
-  cancelled: 'gone',
+  deleted: 'gone',
   expired: 'gone',
 };
 const outcomeNames = Object.keys(outcomes) as readonly JobOutcome[];

@@ -99,6 +99,11 @@ export function Details({ tuple }: { readonly tuple: ShownTuple }): JSX.Element 
   ].join(', ');
   return (
     <>
+      {tuple.ending !== undefined && (
+        <span>
+          <bdi>{tuple.ending}</bdi>{' '}
+        </span>
+      )}
       {state === 'claimed' && (
         <span>
           by <bdi>{worker}</bdi>, <Time ms={claimedMs} />{' '}

@@ -118,6 +118,7 @@ function Run({
     failed: `has failed${reason}`,
     dead: `has failed for good${reason}`,
     cancelled: 'was cancelled',
+    deleted: 'was deleted',
   };
   return (
     <>

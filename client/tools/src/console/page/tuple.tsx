@@ -3,7 +3,7 @@ import type { ComponentChildren, JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { Cause } from '../../jobs/causes.ts';
 import type { Sample, ShownTuple } from '../api.ts';
-import { Changes, selectionOf } from './changes.tsx';
+import { Changes, isRecord, selectionOf } from './changes.tsx';
 import { CopyCode } from './copy-code.tsx';
 import { EventTable, type Followed, useEvents } from './events.tsx';
 import { Moments } from './history.tsx';
@@ -65,7 +65,7 @@ export function TuplePage({
       {tuple === null ? (
         <p class="empty">
           {end === undefined || !(end.kind in ends) ? (
-            'This job is gone: it was taken, completed or cancelled, or it has expired.'
+            'This job is gone: it was taken, completed, cancelled or deleted, or it has expired.'
           ) : (
             <>
               This job {ends[end.kind]} <Time ms={end.atMs} />.
@@ -91,6 +91,8 @@ export function TuplePage({
               <Changes
                 space={space}
                 selection={selectionOf([tuple])}
+                shown={[tuple]}
+                areRecords={isRecord(sample, space, tuple)}
                 count={1}
                 state={tuple.state}
                 onDone={reload}
@@ -133,7 +135,7 @@ const ends: Readonly<Record<string, string>> = {
   cancelled: 'was cancelled',
   expired: 'expired',
   failed: 'failed for good',
-  stopped: 'was stopped',
+  deleted: 'was deleted',
 };
 
 /** Length of the name of a job, and of a field in it, in characters. */
@@ -150,7 +152,8 @@ function short(field: string): string {
   return text.length > nameLength.field ? `${text.slice(0, nameLength.field)}…` : text;
 }
 
-function stateText({ state, writtenMs, errors, crashes }: ShownTuple): string {
+function stateText({ state, writtenMs, errors, crashes, ending }: ShownTuple): string {
+  if (ending !== undefined && state !== 'dead') return `${state}, ending`;
   const isUntouched = state === 'ready' && errors + crashes === 0 && writtenMs !== undefined;
   return isUntouched ? `ready, written ${duration(Date.now() - writtenMs)} ago` : state;
 }
@@ -246,14 +249,25 @@ function Facts({ tuple }: { readonly tuple: ShownTuple }): JSX.Element {
           <bdi>{tuple.wait}</bdi>
         </Fact>
       )}
-      {tuple.endingReason !== undefined && (
-        <Fact name="Stopped">
-          <bdi>{tuple.endingReason || 'without a reason'}</bdi>
+      {tuple.ending !== undefined && (
+        <Fact name="Ending">
+          <bdi>{tuple.ending}</bdi>{' '}
+          {state !== 'dead' && <span class="hint">A worker will end it</span>}
+        </Fact>
+      )}
+      {tuple.input !== undefined && (
+        <Fact name="This run began with">
+          <bdi>{tuple.input}</bdi>
         </Fact>
       )}
       {tuple.steps.length > 0 && (
         <Fact name="Steps done">
           <bdi>{tuple.steps.join(', ')}</bdi>
+        </Fact>
+      )}
+      {tuple.begunSteps.length > 0 && (
+        <Fact name="Steps begun">
+          <bdi>{tuple.begunSteps.join(', ')}</bdi>
         </Fact>
       )}
       <Fact name="Id">{tuple.id}</Fact>

@@ -3,7 +3,7 @@ import type { TupleState } from '@tuplet/client';
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Counts, JobOrder, Listed, Order, Sample, Search, TupleVersion } from '../api.ts';
-import { Changes, selectionOf } from './changes.tsx';
+import { Changes, isRecord, selectionOf } from './changes.tsx';
 import { CopyCode } from './copy-code.tsx';
 import {
   Loading,
@@ -291,6 +291,8 @@ function List(props: ListProps): JSX.Element {
           <Changes
             space={space}
             selection={chosen === 'all' ? { search } : selectionOf(picked)}
+            shown={shown.filter(isChosen)}
+            areRecords={shown.length > 0 && shown.every((each) => isRecord(sample, space, each))}
             isMore={chosen === 'all' && listed.scanned !== undefined}
             count={chosen === 'all' ? total : picked.length}
             all={

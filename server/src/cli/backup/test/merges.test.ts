@@ -84,9 +84,9 @@ class Shop {
     return await Shop.start(this.#t, (await openBackup(folder)).restore);
   }
 
-  /** Cancels these tuples by their ids. Returns the length of the history. */
+  /** Deletes these tuples by their ids. Returns the length of the history. */
   async finish(ids: readonly number[]): Promise<number> {
-    for (const id of ids) await this.space.delete(id);
+    for (const id of ids) await this.space.delete({ id });
     let count = 0;
     for await (const _ of this.space.jobs.history(users)) count += 1;
     return count;

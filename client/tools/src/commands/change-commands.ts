@@ -1,6 +1,6 @@
-/** `tuplet redrive` and `cancel`: retry and delete jobs. */
+/** `tuplet redrive`, `cancel` and `delete`: change the jobs that match a template. */
 import { metaOf, type Template, type TupleState } from '@tuplet/client';
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import {
   type ClientOptions,
   clientCommand,
@@ -12,10 +12,11 @@ import { defined } from '../defined.ts';
 import { parseCount, parseDuration, parseTime } from '../duration.ts';
 import { exitCodes, UsageError } from '../exit.ts';
 import { testOf } from '../jobs/failures.ts';
-import { changeEach, readAll, type Version } from '../jobs/find.ts';
+import { type Action, changeEach, isCancellable, readAll, type Version } from '../jobs/find.ts';
 import { templateIn } from '../language/named.ts';
 import { tupleStates } from '../output.ts';
 import { agrees, say, unaskedMax } from '../terminal.ts';
+import { parseValue } from './key-commands.ts';
 import { statesOption } from './tuple-commands.ts';
 
 interface ChangeOptions extends ClientOptions {
@@ -25,16 +26,16 @@ interface ChangeOptions extends ClientOptions {
   readonly states?: readonly TupleState[];
   readonly limit?: number;
   readonly delay?: number;
-  readonly stop?: true;
   readonly dryRun?: true;
   readonly yes?: true;
 }
 
-type Action = 'redrive' | 'cancel';
-
-/** Tuples in the state `handed` cannot be cancelled, because a client already has them. */
-const cancelledStates = tupleStates.filter((state) => state !== 'handed');
+/** Tuples in the state `handed` cannot be selected, because a client already has them. */
+const presentStates = tupleStates.filter((state) => state !== 'handed');
 const retriedStates: readonly TupleState[] = ['dead', 'delayed'];
+
+const reasonHelp = 'a message for workers and the history; it does not select tuples';
+const filterHelp = '--failed-with and --since select only dead tuples, unless you add --states.';
 
 export function addChangeCommands(program: Command): void {
   const redrive = 'retry dead tuples (dead letters), and those waiting for their next attempt';
@@ -54,32 +55,56 @@ ${examples(
   "redrive --space mail '...'              # the whole space",
 )}`,
     );
-  changeCommand(program, 'cancel', 'delete tuples, even running jobs; this cannot be undone')
-    .addOption(statesOption(cancelledStates, 'all'))
-    .option('--reason <text>', 'a message for workers and the history; it does not select tuples')
-    .addOption(
-      new Option('--stop', 'stop the jobs instead, so that workers can undo their steps').conflicts(
-        ['limit', 'states', 'failedWith', 'since'],
-      ),
-    )
+  changeCommand(program, 'cancel', 'end jobs, and let workers undo their steps')
+    .addOption(statesOption(presentStates, 'all'))
+    .option('--reason <text>', reasonHelp)
     .addHelpText(
       'after',
       `
-Also deletes tuples that are delayed, waiting or dead, and those that workers have claimed. The workers
-are told to stop, and cannot write results. --failed-with and --since select only dead tuples, unless you add --states.
+A cancelled job can write no results, and its running handler is told to stop. It stays in the space until a worker
+has run onDead for it. If the worker has no onDead, a job with steps is dead, and any other one is removed.
+${filterHelp}
 ${examples(
-  "cancel 'thumbnail,cat.png,...'",
-  "cancel 'mail,ann@example.com,...' --dry-run",
-  "cancel 'thumbnail,...' --states dead",
-  "cancel 'pay,...' --failed-with 'card declined' --since today",
   "cancel 'report,42' --reason 'the customer has left'",
-  "cancel 'order,42,...' --stop    # its worker runs onDead; without one, the job is dead",
+  "cancel 'mail,ann@example.com,...' --dry-run",
+  "cancel 'pay,...' --failed-with 'card declined' --since today",
+)}`,
+    );
+  changeCommand(program, 'delete', 'remove tuples for good, even running jobs')
+    .argument('[key]', 'remove only the tuple with this unique key; <template> is then its tag')
+    .addOption(statesOption(presentStates, 'all'))
+    .option('--reason <text>', reasonHelp)
+    .addHelpText(
+      'after',
+      `
+No code runs for a deleted job, so its steps are not undone. To let it clean up, use \`tuplet cancel\`.
+${filterHelp}
+${examples(
+  "delete 'thumbnail,...' --states dead",
+  "delete 'mail,ann@example.com,...' --dry-run",
+  'delete user 42              # by its unique key',
+  'delete stock berlin,apple   # a key of two fields',
 )}`,
     );
 }
 
+async function deleteByKey(
+  { space, show }: Session,
+  [tag = '', key = '']: readonly string[],
+  { states, reason, failedWith, since, limit, dryRun }: ChangeOptions,
+): Promise<number> {
+  if ((states ?? reason ?? failedWith ?? since ?? limit ?? dryRun) !== undefined)
+    throw new UsageError(
+      `with this option, pass a template instead of a key, such as '${tag},...'`,
+    );
+  const count = await space.delete(parseValue(tag) as string, parseValue(key));
+  show({ count }, String(count));
+  return count === 0 ? exitCodes.nothing : exitCodes.ok;
+}
+
 function changeCommand(program: Command, action: Action, description: string): Command {
-  return clientCommand(program, `${action} <template>`, description, { hasSpace: true })
+  const command = clientCommand(program, `${action} <template>`, description, { hasSpace: true });
+  return command
     .option('--failed-with <text>', 'only those whose last failure has this text in its reason')
     .option(
       '--since <time>',
@@ -89,8 +114,13 @@ function changeCommand(program: Command, action: Action, description: string): C
     .option('--limit <count>', 'at most this many (default: all)', parseCount(1))
     .option('--dry-run', 'only print how many tuples would change')
     .option('-y, --yes', `in a terminal, do not ask before changing more than ${unaskedMax} tuples`)
-    .action((text: string, { timeout = 0, ...options }: ChangeOptions) =>
-      run(options, async (session) => {
+    .action((text: string) => {
+      const { timeout = 0, ...options } = command.opts<ChangeOptions>();
+      if (command.args.length > 1)
+        return run({ ...options, timeout }, (session) =>
+          deleteByKey(session, command.args, options),
+        );
+      return run(options, async (session) => {
         // The time limit applies to counting. Changing millions of jobs takes longer.
         const plan = await planOf(
           session,
@@ -102,7 +132,7 @@ function changeCommand(program: Command, action: Action, description: string): C
         const isAsked =
           !options.dryRun && !options.yes && process.stdin.isTTY && process.stderr.isTTY;
         const planned = options.dryRun || isAsked ? await plan.count() : 0;
-        const what = `${options.stop ? 'stop' : action} ${planned} tuples in ${session.space.name}`;
+        const what = `${action} ${planned} tuples in ${session.space.name}`;
         const note = options.reason ? ' (--reason does not select)' : '';
         const needsAnswer = isAsked && planned > unaskedMax;
         if (needsAnswer && !(await agrees(`${what}${note}?`))) {
@@ -113,9 +143,13 @@ function changeCommand(program: Command, action: Action, description: string): C
           ? planned
           : await plan.change(needsAnswer ? planned : undefined);
         session.show({ count }, String(count));
+        if (action === 'cancel' && count > 0 && !options.dryRun)
+          say(
+            'tuplet: a worker will end each cancelled job; `tuplet jobs` lists those that are left',
+          );
         return count === 0 ? exitCodes.nothing : exitCodes.ok;
-      }),
-    );
+      });
+    });
 }
 
 /** Both functions return the number of tuples. */
@@ -134,7 +168,7 @@ async function planOf(
 ): Promise<Plan> {
   const failed = action === 'redrive';
   const test = testOf({ reason: options.failedWith, from: options.since?.getTime() });
-  const usual = failed ? retriedStates : test === undefined ? cancelledStates : (['dead'] as const);
+  const usual = failed ? retriedStates : test === undefined ? presentStates : (['dead'] as const);
   const { states = usual, limit = Number.POSITIVE_INFINITY, reason } = options;
   // Waiting jobs have not failed, so the server cannot select them together with those that have.
   const hasWaits = failed && states.includes('waiting');
@@ -143,21 +177,22 @@ async function planOf(
   const find = async (most: number, among?: ReadonlySet<number>): Promise<Version[]> => {
     const found: Version[] = [];
     for await (const tuple of readAll(space, template, states, failed && !hasWaits)) {
-      const { id = 0, revision = 0, state = 'dead', failures } = metaOf(tuple) ?? {};
+      const { id = 0, revision = 0, state = 'dead', failures, job } = metaOf(tuple) ?? {};
       if (hasWaits && failures === 0 && state !== 'waiting') continue;
+      if (action === 'cancel' && !isCancellable(job)) continue;
       if (among?.has(id) === false || test?.(tuple) === false) continue;
       if (found.push({ id, revision, state }) === most) break;
     }
     return found;
   };
   const each = (found: Version[]): Promise<number> =>
-    changeEach(space, failed ? 'redrive' : 'cancel', found, { ...retry, ...told });
+    changeEach(space, action, found, { ...retry, ...told });
   if (test !== undefined) {
     const counted = await find(limit);
     return {
       count: async () => counted.length,
       change: async (agreed) => {
-        // During the question, another user may have retried some, and a cancel ignores the state.
+        // During the question, another user may have retried some, and a change by id ignores the state.
         const left =
           agreed === undefined ? counted : await find(limit, new Set(counted.map(({ id }) => id)));
         return each(left);
@@ -171,20 +206,11 @@ async function planOf(
   return {
     count,
     change: async (agreed) => {
-      if (options.stop) {
-        // A stop has no maximum.
-        const now = agreed === undefined ? 0 : await count();
-        if (now > (agreed ?? 0))
-          throw new UsageError(
-            `${now} tuples match now, so nothing was stopped; repeat the command, or add --yes`,
-          );
-        return space.cancel(template, { reason: reason ?? '' });
-      }
       // Only the call with a template also reaches the jobs that move meanwhile.
       const most = agreed !== undefined && (await count()) > agreed ? agreed : options.limit;
       if (most !== undefined) return each(await find(most));
       if (failed) return space.jobs.redrive(template, { states, ...retry });
-      return space.delete(template, { states, ...told });
+      return space[action](template, defined({ states: options.states, reason }));
     },
   };
 }

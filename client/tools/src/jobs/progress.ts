@@ -1,0 +1,29 @@
+/** Says how far a job has come, and why it must not continue. */
+import type { Ending, Job, Step, Writable } from '@tuplet/client';
+import { formatTuple } from '../language/format.ts';
+
+/** Not a step of the handler: the server stores in it the tuple that a debounced put has replaced. */
+const inputStep = 'tuplet/input';
+
+const causeTexts: Readonly<Record<Ending['cause'], string>> = {
+  cancelled: 'being cancelled',
+  failed: 'ending after failures',
+  late: 'ending after its deadline',
+  expired: 'ending after its lease',
+};
+
+/** Such as `being cancelled: the customer has left`. A dead job does not end until a client retries it. */
+export function endingText({ cause, reason }: Ending, isDead: boolean): string {
+  return `${isDead ? cause : causeTexts[cause]}${reason && `: ${reason}`}`;
+}
+
+/** The steps that handlers have finished. */
+export function finishedSteps(job: Job | undefined): readonly Step[] {
+  return job?.steps.filter(({ name }) => name !== inputStep) ?? [];
+}
+
+/** The tuple that the current run began with. Undefined unless a debounced put has replaced it. */
+export function inputText(job: Job | undefined): string | undefined {
+  const [input] = job?.steps.find(({ name }) => name === inputStep)?.tuples ?? [];
+  return input && formatTuple(input as Writable[]);
+}
