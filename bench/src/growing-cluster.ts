@@ -1,7 +1,8 @@
 /** A cluster of real processes that nodes join and leave, each with a share of a core. */
 import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { type Client, type ClusterDescription, connect } from '@tuplet/client';
+import { type Client, connect } from '@tuplet/client';
+import type { ClusterDescription } from '@tuplet/client/admin';
 import { freePorts } from './cluster/processes.ts';
 import { processCpuUs } from './process-cpu.ts';
 import { MeasuredServer } from './server-process.ts';

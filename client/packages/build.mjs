@@ -33,13 +33,14 @@ const packages = [
   },
   {
     folder: 'client',
-    entries: { '.': 'index' },
+    entries: { '.': 'index', './admin': 'admin/index', './internal': 'internal' },
     threads: { './heartbeat-thread': 'heartbeat/heartbeat-thread' },
+    separate: true,
   },
   { folder: 'client/postgres', entries: { '.': 'index' } },
   {
     folder: 'server',
-    entries: { '.': 'index', './testing': 'testing' },
+    entries: { '.': 'index', './admin': 'admin', './testing': 'testing' },
     threads: { './node-thread': 'embedded/node-thread' },
     programs: ['cli/main'],
     files: ['bin'],

@@ -14,6 +14,8 @@ const built = join(here, '../../build/packages');
 const archives = readdirSync(built).filter((name) => name.endsWith('.tgz'));
 const base = mkdtempSync(join(tmpdir(), 'tuplet-packages-'));
 const tools = ['typescript@5.9.3', '@types/node@20', 'jest@30', 'vitest@3', 'ava@7'];
+/** The oldest version that the README of the SDK promises. */
+const oldestTypeScript = 'oldest-typescript@npm:typescript@5.4.5';
 
 /** Writes a tuple and takes it, in a node inside the process. */
 const body = `
@@ -39,6 +41,36 @@ async function main(): Promise<void> {${body}
 main().catch((error: unknown) => { console.error(error); process.exit(1); });`;
 const strict = { strict: true, target: 'es2022', types: ['node'], skipLibCheck: false };
 const compiler = (options) => JSON.stringify({ compilerOptions: { ...strict, ...options } });
+
+/** A library whose declarations must name the types that the SDK infers. */
+const library = (from) => `import { type Client, metaOf, type Space, t } from '${from}';
+import { createToken } from '${from}/admin';
+export const template = ['job', t.int, t.oneOf('a', 'b'), t.record({ at: t.timestamp }), t.rest] as const;
+export const either = t.anyOf(['a', t.listOf(t.string)], ['b', t.any]);
+export const fields = { id: t.int, note: t.nullable(t.string), state: t.oneOf('new', 'paid') };
+export const token = createToken();
+export const administer = (client: Client) => [client.admin, client.admin.describeCluster()] as const;
+export async function start(space: Space) {
+  const Order = await space.define('order', { fields, key: 'id', unique: true });
+  const plain = await space.define('user', { key: 1, unique: true });
+  const order = await space.take(Order.where({ state: 'new' }));
+  return {
+    ...{ Order, plain, order, where: Order.where(), made: Order({ id: 1, state: 'new' }) },
+    ...{ meta: metaOf(order), tuple: await space.read(template), claim: await space.claim(either) },
+    ...{ written: await space.write(['job']), events: space.notify(template) },
+    worker: space.worker(Order.where(), (each) => [Order({ ...each, state: 'paid' })]),
+  };
+}`;
+/** The types of Node.js need a newer TypeScript than ours do, so the oldest one skips libraries. */
+const declaring = (options) => ({
+  'tsconfig.json': compiler({ ...options, declaration: true }),
+  'client.ts': library('@tuplet/client'),
+  'tuplet.ts': library('tuplet'),
+  run: [
+    ['node', '../node_modules/typescript/bin/tsc', '--outDir', 'out'],
+    ['node', '../node_modules/oldest-typescript/bin/tsc', '--outDir', 'out', '--skipLibCheck'],
+  ],
+});
 
 /** Asks `tuplet mcp` for its tools. */
 const agent = `
@@ -137,6 +169,14 @@ const projects = {
     'main.ts': typed,
     run: [['tsc'], ['node', 'main.js']],
   },
+  'Declarations, CommonJS': {
+    'package.json': '{}',
+    ...declaring({ module: 'commonjs', moduleResolution: 'node10', esModuleInterop: true }),
+  },
+  'Declarations, ES modules': {
+    'package.json': '{ "type": "module" }',
+    ...declaring({ module: 'nodenext' }),
+  },
   Jest: {
     'package.json': '{}',
     'main.test.js': `${requires}\ntest('take', async () => {${body}\n  expect(id).toBe(7);\n});`,
@@ -206,7 +246,12 @@ try {
   writeFileSync(join(base, 'package.json'), '{ "private": true }');
   const own = archives.map((name) => join(built, name));
   const installing = promisify(execFile)('sh', ['-c', installWheel]);
-  check('npm install', 'npm', ['install', '--no-audit', '--no-fund', ...own, ...tools], base);
+  check(
+    'npm install',
+    'npm',
+    ['install', '--no-audit', '--no-fund', ...own, ...tools, oldestTypeScript],
+    base,
+  );
   await installing;
   for (const [name, { run, ...files }] of Object.entries(projects)) {
     const folder = join(base, name.replaceAll(/\W+/g, '-').toLowerCase());

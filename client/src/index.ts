@@ -1,124 +1,42 @@
-/** Everything that programs can import from the SDK. */
+/**
+ * What applications import. Some types are here only because a program with `declaration: true` must be able to name
+ * the type of a template or a definition.
+ *
+ * @module @tuplet/client
+ */
 export { Float, Timestamp } from '@tuplet/proto';
-export {
-  type Access,
-  type AccessToken,
-  createToken,
-  type Right,
-  type Role,
-  type User,
-} from './admin/access.ts';
-export type {
-  Admin,
-  DescribeClusterOptions,
-  ReadGroupOptions,
-  ReadNodeOptions,
-} from './admin/admin.ts';
-export type * from './admin/cluster.ts';
-export type {
-  SpaceDescription,
-  SpaceQuotas,
-  SpaceSettings,
-} from './admin/space-settings.ts';
-export type { Copy, CopyOutcome, Original, SpaceCopies } from './calls/copies.ts';
 export type {
   CallOptions,
-  CancelOptions,
   ClaimOptions,
-  FailOptions,
-  Field,
-  IncrementOptions,
-  ManyOptions,
-  OrderOptions,
   PutOptions,
-  ReadIfExistsOptions,
   ReadOptions,
-  RedriveOptions,
-  RetryOptions,
-  SelectOptions,
   TakeOptions,
   TupleState,
-  WaitOptions,
-  WriteManyOptions,
   WriteOptions,
 } from './calls/options.ts';
-export type { Claim, SleepOptions, Waited, WaitForOptions } from './claims/claim.ts';
-export { Failure, type FailureOptions } from './claims/failure.ts';
-export type { BegunStep } from './claims/steps.ts';
-export {
-  type Client,
-  type ClientStatus,
-  type ConnectOptions,
-  connect,
-  // For `tuplet/testing` only.
-  renewSessions,
-  // For `open` only.
-  setProgram,
-} from './client.ts';
-export { type Code, type Reason, TupletError, type TupletErrorInfo } from './error.ts';
-export type { EventKind, EventPlace, SyncEvent, SyncKind, TupleEvent } from './events/event.ts';
-export type {
-  ReaderDescription,
-  ReaderOptions,
-  SpaceReaders,
-} from './events/named-readers.ts';
-export type { KindFrom, NotifyOptions, Subscription } from './events/notify.ts';
-export type { View, ViewOptions } from './events/view.ts';
-export type { Definition, Limits, TagDefinition } from './grid/definition.ts';
-export type { Page, PageOptions } from './grid/queries.ts';
-export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';
-export type { SpaceJobs } from './jobs/change-jobs.ts';
-export {
-  type Attempt,
-  type FinishedJob,
-  type HistoryOptions,
-  type HistoryPage,
-  type HistorySearch,
-  type HistoryTime,
-  type JobOutcome,
-  jobOutcomes,
-} from './jobs/history.ts';
-export type { Schedule, ScheduleOptions, SpaceSchedules, When } from './jobs/schedules.ts';
-export type { Waiter, WaitQueue, WaitQueueOptions, WaitQueues } from './jobs/wait-queues.ts';
+export type { Claim } from './claims/claim.ts';
+export { Failure } from './claims/failure.ts';
+export { type Client, type ClientStatus, type ConnectOptions, connect } from './client.ts';
+export { type Code, type Reason, TupletError } from './error.ts';
+export type { EventKind, TupleEvent } from './events/event.ts';
+export type { NotifyOptions, Subscription } from './events/notify.ts';
+export type { View } from './events/view.ts';
+export type { Definition, TagDefinition } from './grid/definition.ts';
+export type { Page } from './grid/queries.ts';
+export type { FinishedJob, JobOutcome } from './jobs/history.ts';
+export type { Schedule } from './jobs/schedules.ts';
+export type { WaitQueue } from './jobs/wait-queues.ts';
 export type { Space } from './space.ts';
-export type {
-  Transaction,
-  TransactionFunction,
-  TransactOptions,
-} from './transactions/transaction.ts';
-export {
-  type Ending,
-  type Job,
-  metaOf,
-  type Renewed,
-  type Step,
-  type Trace,
-  type TupleMeta,
-  type TupleReference,
-  type Wait,
-} from './tuples/answers.ts';
-export type {
-  MatchedField,
-  MatchedTuple,
-  Matcher,
-  Nullable,
-  Orderable,
-  Ordered,
-  Pattern,
-  ReadBack,
-  Rest,
-  TemplateField,
-  Union,
-} from './tuples/matched.ts';
-export { type Matchers, type Template, t, templateBytes } from './tuples/template.ts';
-export type * from './tuples/tuple-type.ts';
-export type * from './tuples/typed.ts';
+export type { Transaction } from './transactions/transaction.ts';
+export { type Ending, type Job, metaOf, type TupleMeta } from './tuples/answers.ts';
+export type { MatchedTuple, Matcher, Nullable, Pattern, Rest, Union } from './tuples/matched.ts';
+export { type Matchers, type Template, t } from './tuples/template.ts';
+export type { Named, NamedTuple, TupleType } from './tuples/tuple-type.ts';
+export type { WritableTuple } from './tuples/typed.ts';
 export { float, type Value, type Writable } from './tuples/value.ts';
 export type { Written } from './tuples/written.ts';
-export type { BatchHandler, BatchSteps, Outcome } from './workers/batch.ts';
-export type { HandlerFor } from './workers/worker.ts';
+export type { BatchHandler, BatchSteps } from './workers/batch.ts';
 export type {
-  BatchOptions,
   EndHandler,
   Handler,
   Results,

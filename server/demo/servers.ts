@@ -1,6 +1,7 @@
 /** The servers of the demo, and their failures. */
 import { setTimeout as pause } from 'node:timers/promises';
-import type { Client, ClusterDescription } from '@tuplet/client';
+import type { Client } from '@tuplet/client';
+import type { ClusterDescription } from '@tuplet/client/admin';
 import { ServerCluster } from '../test/cluster/server-cluster.ts';
 import { ServerProcess } from '../test/process/server-process.ts';
 

@@ -13,7 +13,8 @@
  * ```
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Client, type ConnectOptions, connect, renewSessions } from '@tuplet/client';
+import { type Client, type ConnectOptions, connect } from '@tuplet/client';
+import { renewSessions } from '@tuplet/client/internal';
 import { DeadlineHeap } from './base/deadline-heap.ts';
 import type { Cancel, Clock } from './base/environment.ts';
 import { sessionLeaseMsMax } from './base/limits.ts';

@@ -1,12 +1,7 @@
 /** Records the course of a claim in the history. */
 import { setTimeout as pause } from 'node:timers/promises';
-import {
-  type Claim,
-  type RetryOptions,
-  TupletError,
-  type Writable,
-  type WriteManyOptions,
-} from '@tuplet/client';
+import { type Claim, TupletError, type Writable } from '@tuplet/client';
+import type { RetryOptions, WriteManyOptions } from '@tuplet/client/internal';
 import type { ArgumentsJson } from '../sim/check/history.ts';
 import { foundJson, tupleJson } from './convert.ts';
 import { gapNs, type Journal, nowNs } from './journal.ts';

@@ -1,6 +1,7 @@
 /** Upgrades a cluster under load to the next version, and goes back. */
 import { setTimeout as pause } from 'node:timers/promises';
-import type { Client, ClusterDescription } from '@tuplet/client';
+import type { Client } from '@tuplet/client';
+import type { ClusterDescription } from '@tuplet/client/admin';
 import { problemsOf, stopBlocker } from '@tuplet/tools/commands/cluster-health';
 import type { ServerCluster } from '../test/cluster/server-cluster.ts';
 

@@ -1,12 +1,6 @@
 /** Maps the named fields of a tag to the columns of a table. */
-import {
-  type FieldDefinition,
-  type Pattern,
-  type Space,
-  type Transaction,
-  type TupleType,
-  t,
-} from '@tuplet/client';
+import { type Pattern, type Space, type Transaction, type TupleType, t } from '@tuplet/client';
+import type { FieldDefinition } from '@tuplet/client/internal';
 import { misuse, type Row } from './database.ts';
 import { idColumn } from './rows.ts';
 import type { TableOptions } from './table.ts';

@@ -9,14 +9,13 @@ import {
   metaOf,
   type Space,
   type Subscription,
-  type SyncKind,
   type Template,
   Timestamp,
   type TupleEvent,
   TupletError,
   t,
-  templateBytes,
 } from '@tuplet/client';
+import { type SyncKind, templateBytes } from '@tuplet/client/internal';
 import {
   type ColumnOptions,
   columnsOf,

@@ -10,8 +10,8 @@ import {
   metaOf,
   type Space,
   Timestamp,
-  type TransactionFunction,
 } from '@tuplet/client';
+import type { TransactionFunction } from '@tuplet/client/internal';
 import { type ColumnOptions, load, pump, type Transfer, writeBehind } from '@tuplet/postgres';
 import parallel, { type ExecutionContext } from 'ava';
 import { Pool } from 'pg';

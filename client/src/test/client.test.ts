@@ -4,8 +4,8 @@ import { status as codes, Server, ServerCredentials } from '@grpc/grpc-js';
 import test, { type ExecutionContext } from 'ava';
 import { message } from '../../test/exchange-codec.ts';
 import { type GrpcFake, startGrpcFake } from '../../test/grpc-server.ts';
+import type { Admin } from '../admin/index.ts';
 import {
-  type Admin,
   type Client,
   type ClientStatus,
   connect,

@@ -384,8 +384,7 @@ export interface Matchers {
 }
 
 /**
- * Encodes a template as a `tuplet.v1.Template` message, for programs that call the gRPC API
- * directly. Throws EncodeError if the template is invalid.
+ * Encodes a template as a `tuplet.v1.Template` message. Throws EncodeError if the template is invalid.
  */
 export function templateBytes(template: Template): Uint8Array {
   return encodeTemplate(new PreparedTemplate(template).specs);

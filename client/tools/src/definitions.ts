@@ -2,11 +2,11 @@
 import type {
   Definition as AnyDefinition,
   CallOptions,
-  Field,
   Space,
   TagDefinition,
   Writable,
 } from '@tuplet/client';
+import type { Field } from '@tuplet/client/internal';
 import { fieldNamePattern, parseFieldPath, parseRate as rateOf, rateText } from '@tuplet/proto';
 import { InvalidArgumentError } from 'commander';
 import { formatTuple, formatValue } from './language/format.ts';

@@ -1,5 +1,5 @@
 /** Groups the nodes of a cluster by machine, and finds those that an operator has named. */
-import type { ClusterDescription, ClusterNode } from '@tuplet/client';
+import type { ClusterDescription, ClusterNode } from '@tuplet/client/admin';
 
 /** One node, or all nodes of a machine that has several. */
 export interface Unit {

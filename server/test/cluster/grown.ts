@@ -1,4 +1,5 @@
-import type { Client, ClusterDescription } from '@tuplet/client';
+import type { Client } from '@tuplet/client';
+import type { ClusterDescription } from '@tuplet/client/admin';
 
 /** Resolves when each partition has three voting replicas. */
 export async function grown({ admin }: Client): Promise<ClusterDescription> {

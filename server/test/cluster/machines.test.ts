@@ -1,4 +1,5 @@
-import { type ClusterDescription, connect } from '@tuplet/client';
+import { connect } from '@tuplet/client';
+import type { ClusterDescription } from '@tuplet/client/admin';
 import test, { type ExecutionContext } from 'ava';
 import type { NodeId } from '../../src/base/ids.ts';
 import { type ClusterOptions, startNode } from '../../src/lifecycle/node.ts';

@@ -2,7 +2,8 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { type Admin, type Client, t as m, type Space, type TupleState } from '@tuplet/client';
+import { type Client, t as m, type Space, type TupleState } from '@tuplet/client';
+import type { Admin } from '@tuplet/client/admin';
 import type { ExecutionContext } from 'ava';
 import { setup } from '../setup.ts';
 import { DriverProcess, Remote, type RemoteRun, type RunKind } from './driver.ts';

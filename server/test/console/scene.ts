@@ -2,7 +2,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Client, connect, createToken, type Space, t } from '@tuplet/client';
+import { type Client, connect, type Space, t } from '@tuplet/client';
+import { createToken } from '@tuplet/client/admin';
 import { ownerAuthenticator } from '@tuplet/tools/console/authentication';
 import { readPage, startConsole } from '@tuplet/tools/console/console-server';
 import type { NodeId } from '../../src/base/ids.ts';

@@ -7,7 +7,8 @@ import {
   Metadata,
   type StatusObject,
 } from '@grpc/grpc-js';
-import { t as m, templateBytes } from '@tuplet/client';
+import { t as m } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import { readStatus } from '@tuplet/proto';
 import {
   type Assignment,

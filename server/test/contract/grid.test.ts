@@ -1,5 +1,6 @@
 /** Unique keys, orders, pages and aggregates over a real node (semantics 3.39 to 3.42, and 7.3 to 7.6). */
-import { t as m, metaOf, type Right, type Space } from '@tuplet/client';
+import { t as m, metaOf, type Space } from '@tuplet/client';
+import type { Right } from '@tuplet/client/admin';
 import test, { type ExecutionContext } from 'ava';
 import { startSecured } from '../gateway/secured.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';

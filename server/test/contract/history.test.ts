@@ -1,10 +1,5 @@
-import {
-  type FinishedJob,
-  t as f,
-  type HistoryOptions,
-  type Space,
-  type TupletError,
-} from '@tuplet/client';
+import { type FinishedJob, t as f, type Space, type TupletError } from '@tuplet/client';
+import type { HistoryOptions } from '@tuplet/client/internal';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import type { MemoryDisk } from '../../src/node/system/memory-disk.ts';

@@ -1,13 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import {
-  t as f,
-  metaOf,
-  type Space,
-  Timestamp,
-  templateBytes,
-  type Writable,
-} from '@tuplet/client';
+import { t as f, metaOf, type Space, Timestamp, type Writable } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import { decodeTuple, encodeTemplate } from '@tuplet/proto';
 import test from 'ava';
 import { tupletProgram } from '../../src/cli/program.ts';

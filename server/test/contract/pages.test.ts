@@ -1,5 +1,6 @@
 /** Answers are complete, or say how to continue, and a cursor only continues its own query. */
-import { t as m, type PageOptions, type Space, TupletError } from '@tuplet/client';
+import { t as m, type Space, TupletError } from '@tuplet/client';
+import type { PageOptions } from '@tuplet/client/internal';
 import { partitionOfId } from '@tuplet/proto';
 import test from 'ava';
 import { splitTag, startHouse } from './house.ts';

@@ -1,5 +1,6 @@
 /** Order, limits, fairness and priorities over a real node (semantics 7.7 to 7.14). */
-import { t as m, type Space, TupletError, templateBytes } from '@tuplet/client';
+import { t as m, type Space, TupletError } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import test from 'ava';
 import { methods } from '../gateway/client.ts';
 import {

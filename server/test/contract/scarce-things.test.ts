@@ -1,5 +1,6 @@
 /** Programs that share scarce things: large and small jobs, two things at once, crowds, and hostile places (semantics 16). */
-import { t as m, metaOf, type Space, type Transaction, templateBytes } from '@tuplet/client';
+import { t as m, metaOf, type Space, type Transaction } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import test from 'ava';
 import { present } from '../../src/base/assert.ts';
 import type { TupleId } from '../../src/base/ids.ts';

@@ -1,5 +1,6 @@
 /** The counts of each tag that DescribeCluster returns, and reads by id. */
-import { type Client, t as m, type TagLoad } from '@tuplet/client';
+import { type Client, t as m } from '@tuplet/client';
+import type { TagLoad } from '@tuplet/client/admin';
 import test from 'ava';
 import { eventuallyLike, startHouse } from './house.ts';
 

@@ -1,7 +1,8 @@
 /** The stream `Work`, without an SDK (semantics §14). */
 
 import { status } from '@grpc/grpc-js';
-import { t as m, metaOf, type Space, type TupleState, templateBytes } from '@tuplet/client';
+import { t as m, metaOf, type Space, type TupleState } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import { decodeTuple, encodeTuple, readStatus } from '@tuplet/proto';
 import type { Assignment, ReportInit, WorkStartInit } from '@tuplet/proto/contract';
 import test from 'ava';

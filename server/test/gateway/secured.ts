@@ -2,7 +2,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Client, connect, createToken, type Right } from '@tuplet/client';
+import { type Client, connect } from '@tuplet/client';
+import { createToken, type Right } from '@tuplet/client/admin';
 import type { ExecutionContext } from 'ava';
 import type { AccessOptions } from '../../src/lifecycle/client-security.ts';
 import type { NodeOptions } from '../../src/lifecycle/node.ts';

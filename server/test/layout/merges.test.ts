@@ -1,6 +1,7 @@
 /** What programs see while partitions merge, over a real node (semantics 6.17). */
 import { setTimeout as pause } from 'node:timers/promises';
-import { t as m, type Space, templateBytes } from '@tuplet/client';
+import { t as m, type Space } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import { decodeTuple, encodeValue } from '@tuplet/proto';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';

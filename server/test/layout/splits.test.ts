@@ -1,6 +1,7 @@
 /** What programs see while partitions split, over a real node (semantics 6.17 to 6.19). */
 
-import { t as m, type Space, templateBytes } from '@tuplet/client';
+import { t as m, type Space } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import { encodeTuple, encodeValue, idBase, partitionOfId } from '@tuplet/proto';
 import { AdminService, SessionService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';

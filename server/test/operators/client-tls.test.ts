@@ -4,7 +4,8 @@ import { appendFileSync, copyFileSync, readFileSync, writeFileSync } from 'node:
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { type ConnectOptions, t as m, TupletError, type User } from '@tuplet/client';
+import { type ConnectOptions, t as m, TupletError } from '@tuplet/client';
+import type { User } from '@tuplet/client/admin';
 import parallel, { type ExecutionContext } from 'ava';
 import { Heard } from '../cluster/heard.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';

@@ -5,7 +5,8 @@ import { appendFileSync, copyFileSync, readFileSync, writeFileSync } from 'node:
 import { connect as openHttp2 } from 'node:http2';
 import { join } from 'node:path';
 import { credentials, type ServiceError } from '@grpc/grpc-js';
-import { type Client, createToken, type Role, Timestamp } from '@tuplet/client';
+import { type Client, Timestamp } from '@tuplet/client';
+import { createToken, type Role } from '@tuplet/client/admin';
 import type * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';

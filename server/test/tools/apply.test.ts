@@ -1,7 +1,8 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Client, createToken } from '@tuplet/client';
+import type { Client } from '@tuplet/client';
+import { createToken } from '@tuplet/client/admin';
 import { apply, showCluster } from '@tuplet/tools/apply/apply';
 import { changesOf, problemsIn } from '@tuplet/tools/apply/changes';
 import { itemsIn, readFiles } from '@tuplet/tools/apply/cluster-file';

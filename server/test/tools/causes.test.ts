@@ -1,6 +1,7 @@
 /** What the console, `tuplet top`, `explain` and `job` say about jobs that wait. */
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Client, t as m, type Space, type Template, templateBytes } from '@tuplet/client';
+import { type Client, t as m, type Space, type Template } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import { explained } from '@tuplet/tools/commands/explain-command';
 import { storyOf } from '@tuplet/tools/commands/job-command';
 import type { ClusterSample } from '@tuplet/tools/commands/rates';

@@ -4,10 +4,10 @@ import {
   float,
   t as m,
   Timestamp,
-  templateBytes,
   type Value,
   type Writable,
 } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import { formatTuple } from '@tuplet/tools/language/format';
 import { LanguageError, parseTemplate, parseTuple } from '@tuplet/tools/language/language';
 import { templateSource } from '@tuplet/tools/language/template-source';

@@ -2,7 +2,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { connect, t as m, templateBytes } from '@tuplet/client';
+import { connect, t as m } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import { formatTemplate } from '@tuplet/tools/language/format-template';
 import { parseFields, templateIn, tupleIn, typeText } from '@tuplet/tools/language/named';
 import test from 'ava';

@@ -1,4 +1,4 @@
-import type { ClusterDescription, ClusterNode } from '@tuplet/client';
+import type { ClusterDescription, ClusterNode } from '@tuplet/client/admin';
 import { type ClusterSample, latencies, spaceRates } from '@tuplet/tools/commands/rates';
 import test from 'ava';
 import { startHouse } from '../contract/house.ts';

@@ -1,4 +1,5 @@
-import { connect, t as m, templateBytes } from '@tuplet/client';
+import { connect, t as m } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import { waitingIn } from '@tuplet/tools/commands/waiting-command';
 import { formatTemplate } from '@tuplet/tools/language/format-template';

@@ -1,6 +1,7 @@
 /** Runs `tuplet apply`: prints the changes that a file needs, and makes them. */
 
-import type { Access, TagDefinition } from '@tuplet/client';
+import type { TagDefinition } from '@tuplet/client';
+import type { Access } from '@tuplet/client/admin';
 import type { Session } from '../client-command.ts';
 import { defined } from '../defined.ts';
 import { redefine } from '../definitions.ts';

@@ -1,5 +1,6 @@
 /** Finds what must change so that a cluster has the spaces, roles and users in a file. */
-import type { Access, Writable } from '@tuplet/client';
+import type { Writable } from '@tuplet/client';
+import type { Access } from '@tuplet/client/admin';
 import { limits, rights as rightNumbers } from '@tuplet/proto';
 import type { Access as AccessMessage } from '@tuplet/proto/contract';
 import { defined } from '../defined.ts';

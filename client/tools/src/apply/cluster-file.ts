@@ -4,7 +4,8 @@
  */
 import { readFileSync } from 'node:fs';
 import { text as textOf } from 'node:stream/consumers';
-import type { Limits, Right, SpaceQuotas } from '@tuplet/client';
+import type { Right, SpaceQuotas } from '@tuplet/client/admin';
+import type { Limits } from '@tuplet/client/internal';
 import { failureLimitMax, limits, rightNames } from '@tuplet/proto';
 import { InvalidArgumentError } from 'commander';
 import { isCollection, isNode, isPair, LineCounter, parseAllDocuments } from 'yaml';

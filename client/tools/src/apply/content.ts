@@ -1,5 +1,6 @@
 /** The spaces, roles and users of a cluster, and the file that `tuplet apply --show` prints. */
-import type { Access, Right, SpaceDescription, TagDefinition } from '@tuplet/client';
+import type { TagDefinition } from '@tuplet/client';
+import type { Access, Right, SpaceDescription } from '@tuplet/client/admin';
 import { doneBytesDefault, failuresMaxDefault, limits, rightNames } from '@tuplet/proto';
 import { Document, isScalar, visit } from 'yaml';
 import { isPlain } from '../definitions.ts';

@@ -1,13 +1,7 @@
 /** `tuplet role`, `tuplet user` and `tuplet token` manage the rights of clients. */
 
-import {
-  type Access,
-  createToken,
-  type Right,
-  type Role,
-  Timestamp,
-  type User,
-} from '@tuplet/client';
+import { Timestamp } from '@tuplet/client';
+import { type Access, createToken, type Right, type Role, type User } from '@tuplet/client/admin';
 import { rightNames } from '@tuplet/proto';
 import type { Command } from 'commander';
 import { type ClientOptions, clientCommand, examples, withClient } from '../client-command.ts';

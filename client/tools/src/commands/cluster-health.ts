@@ -5,7 +5,7 @@ import type {
   ClusterNode,
   ClusterReplica,
   NodeAlarm,
-} from '@tuplet/client';
+} from '@tuplet/client/admin';
 import { groupsText } from '@tuplet/proto';
 import {
   argumentOf,

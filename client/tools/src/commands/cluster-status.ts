@@ -2,7 +2,12 @@
  * Formats the state of a cluster for operators: problems first, then nodes and partitions, and hints,
  * for example if nodes run different versions.
  */
-import type { ClusterDescription, ClusterGroup, ClusterNode, ClusterReplica } from '@tuplet/client';
+import type {
+  ClusterDescription,
+  ClusterGroup,
+  ClusterNode,
+  ClusterReplica,
+} from '@tuplet/client/admin';
 import { groupsText } from '@tuplet/proto';
 import { formatAge, formatSize } from '../duration.ts';
 import { exitCodes } from '../exit.ts';

@@ -1,5 +1,6 @@
 /** `tuplet define`: lists and changes the definitions of tags. */
-import type { Field, Limits, Space, Writable } from '@tuplet/client';
+import type { Space, Writable } from '@tuplet/client';
+import type { Field, Limits } from '@tuplet/client/internal';
 import { type Command, InvalidArgumentError } from 'commander';
 import {
   type ClientOptions,

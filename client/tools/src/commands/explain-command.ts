@@ -1,15 +1,14 @@
 /** `tuplet explain`: why a template finds no tuple. */
 import {
   type Client,
-  type OrderOptions,
-  type PartitionSearch,
   type Space,
   type Template,
   type TupleState,
   TupletError,
-  templateBytes,
   type Writable,
 } from '@tuplet/client';
+import type { PartitionSearch } from '@tuplet/client/admin';
+import { type OrderOptions, templateBytes } from '@tuplet/client/internal';
 import { groupsText } from '@tuplet/proto';
 import type { Command } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';

@@ -1,15 +1,6 @@
 /** `tuplet history`: shows, exports and removes the jobs of a space that have ended. */
-import {
-  type FinishedJob,
-  type HistoryPage,
-  type HistorySearch,
-  type JobOutcome,
-  jobOutcomes,
-  type Space,
-  type Timestamp,
-  type Value,
-  type Writable,
-} from '@tuplet/client';
+import type { FinishedJob, JobOutcome, Space, Timestamp, Value, Writable } from '@tuplet/client';
+import { type HistoryPage, type HistorySearch, jobOutcomes } from '@tuplet/client/internal';
 import type { Command } from 'commander';
 import {
   type ClientOptions,

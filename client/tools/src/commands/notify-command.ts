@@ -2,13 +2,13 @@
 import {
   type EventKind,
   type Space,
-  type SyncKind,
   type Timestamp,
   type TupleEvent,
   t,
   type Value,
   type Writable,
 } from '@tuplet/client';
+import type { SyncKind } from '@tuplet/client/internal';
 import { decodeTuple, eventTag } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';

@@ -1,5 +1,5 @@
 /** Computes rates and latencies from two descriptions of a cluster. */
-import type { ClusterDescription, ClusterNode, SpaceLoad } from '@tuplet/client';
+import type { ClusterDescription, ClusterNode, SpaceLoad } from '@tuplet/client/admin';
 
 /** A description and its time of arrival, in milliseconds of a monotonic clock. */
 export interface ClusterSample {

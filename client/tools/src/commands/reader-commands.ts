@@ -1,5 +1,5 @@
 /** `tuplet reader`: lists and removes named readers. */
-import type { ReaderDescription } from '@tuplet/client';
+import type { ReaderDescription } from '@tuplet/client/internal';
 import type { Command } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';
 import { exitCodes } from '../exit.ts';

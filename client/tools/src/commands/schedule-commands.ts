@@ -7,9 +7,9 @@ import {
   type Timestamp,
   TupletError,
   type Value,
-  type When,
   type Writable,
 } from '@tuplet/client';
+import type { When } from '@tuplet/client/internal';
 import { timerMsMax } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
 import {

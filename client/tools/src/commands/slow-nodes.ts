@@ -1,5 +1,5 @@
 /** Finds the nodes that are much slower than the others, and says what to do. */
-import type { ClusterDescription } from '@tuplet/client';
+import type { ClusterDescription } from '@tuplet/client/admin';
 import { type ClusterSample, durationCounts, durationText, quantileMs, sumOf } from './rates.ts';
 
 /** A node counts as slow only if the median of its times is at least this, in ms. */

@@ -1,5 +1,5 @@
 /** `tuplet space`: creates, changes, lists, describes and drops spaces, with their quotas. */
-import type { SpaceDescription, SpaceLoad, SpaceQuotas, SpaceSettings } from '@tuplet/client';
+import type { SpaceDescription, SpaceLoad, SpaceQuotas, SpaceSettings } from '@tuplet/client/admin';
 import { failureLimitMax, limits } from '@tuplet/proto';
 import { type Command, InvalidArgumentError } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';

@@ -1,10 +1,6 @@
 /** `tuplet support`: prints what helps others to find the cause of a problem. */
-import {
-  type ClusterDescription,
-  type ClusterNode,
-  type SpaceDescription,
-  TupletError,
-} from '@tuplet/client';
+import { TupletError } from '@tuplet/client';
+import type { ClusterDescription, ClusterNode, SpaceDescription } from '@tuplet/client/admin';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import {
   type ClientOptions,

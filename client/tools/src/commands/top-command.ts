@@ -1,5 +1,6 @@
 /** `tuplet top`: a live view of the cluster. */
-import { type SpaceLoad, TupletError } from '@tuplet/client';
+import { TupletError } from '@tuplet/client';
+import type { SpaceLoad } from '@tuplet/client/admin';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import {
   type ClientOptions,

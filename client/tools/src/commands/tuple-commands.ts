@@ -1,12 +1,6 @@
 /** `tuplet write`, `read`, `take`, `count`, `sum`, `min` and `max`: work with tuples on the command line. */
-import {
-  type Field,
-  metaOf,
-  type OrderOptions,
-  type Template,
-  type TupleState,
-  type Writable,
-} from '@tuplet/client';
+import { metaOf, type Template, type TupleState, type Writable } from '@tuplet/client';
+import type { Field, OrderOptions } from '@tuplet/client/internal';
 import { manyMax } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
 import {

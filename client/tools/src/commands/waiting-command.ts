@@ -1,5 +1,6 @@
 /** `tuplet waiting`: the things that jobs wait for, and the calls and workers that wait for a tuple. */
-import type { Client, ClusterDescription, Space, Template, WaitingCalls } from '@tuplet/client';
+import type { Client, Space, Template } from '@tuplet/client';
+import type { ClusterDescription, WaitingCalls } from '@tuplet/client/admin';
 import type { Command } from 'commander';
 import {
   type ClientOptions,

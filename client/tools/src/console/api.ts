@@ -1,5 +1,6 @@
 /** What the pages of `tuplet console` ask its server, and the answers. Only types. */
-import type { EventKind, PartitionTag, TupleState } from '@tuplet/client';
+import type { EventKind, TupleState } from '@tuplet/client';
+import type { PartitionTag } from '@tuplet/client/admin';
 import type { RatedLoad } from '../commands/top-command.ts';
 import type { ShownCalls } from '../commands/waiting-command.ts';
 import type { Cause, StuckWork } from '../jobs/causes.ts';

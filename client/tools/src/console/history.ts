@@ -1,11 +1,6 @@
 /** Searches the history of a space for the page *History*. */
-import {
-  type FinishedJob,
-  type HistorySearch,
-  type JobOutcome,
-  type Space,
-  TupletError,
-} from '@tuplet/client';
+import { type FinishedJob, type JobOutcome, type Space, TupletError } from '@tuplet/client';
+import type { HistorySearch } from '@tuplet/client/internal';
 import { type Moment, momentsOf, valuesFor } from '../commands/history-command.ts';
 import { defined } from '../defined.ts';
 import { isTemplate } from './completions.ts';

@@ -5,9 +5,9 @@ import {
   type Space,
   type Template,
   type TupleState,
-  templateBytes,
   type Writable,
 } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import { keyOf, type Value } from '@tuplet/proto';
 import { testOf } from '../jobs/failures.ts';
 import { readSome, readSomeWith, writtenMsOf } from '../jobs/find.ts';

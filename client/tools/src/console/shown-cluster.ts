@@ -1,5 +1,5 @@
 /** The machines and partitions of a cluster, as the pages show them. */
-import type { ClusterDescription, ClusterGroup } from '@tuplet/client';
+import type { ClusterDescription, ClusterGroup } from '@tuplet/client/admin';
 import { isBehind, ledBy, partitionsOn, stopBlocker } from '../commands/cluster-health.ts';
 import { replicaText, summaryOf, unitStateText, usedText } from '../commands/cluster-status.ts';
 import { type ClusterSample, durationText, latencies, slowestMs } from '../commands/rates.ts';

@@ -2,7 +2,6 @@
 import {
   type Client,
   metaOf,
-  type OrderOptions,
   type ReadOptions,
   type Space,
   type Template,
@@ -11,6 +10,7 @@ import {
   TupletError,
   t,
 } from '@tuplet/client';
+import type { OrderOptions } from '@tuplet/client/internal';
 import { manyMax } from '@tuplet/proto';
 import { defined } from '../defined.ts';
 import { type Tuple, tupleStates } from '../output.ts';

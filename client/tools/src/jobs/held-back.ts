@@ -5,8 +5,8 @@ import {
   type TagDefinition,
   type Template,
   TupletError,
-  templateBytes,
 } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import { holdsBack } from '../definitions.ts';
 import { compare, patternsOf } from './mismatch.ts';
 

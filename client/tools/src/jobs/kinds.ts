@@ -1,5 +1,5 @@
 /** Describes each kind of job: the tuples of a space with the same tag, and their workers. */
-import type { ClusterDescription, SpaceLoad, TagLoad, WaitingCalls } from '@tuplet/client';
+import type { ClusterDescription, SpaceLoad, TagLoad, WaitingCalls } from '@tuplet/client/admin';
 import { type CompiledPattern, scheduleTag } from '@tuplet/proto';
 import type { ClusterSample } from '../commands/rates.ts';
 import { countedStates } from '../output.ts';

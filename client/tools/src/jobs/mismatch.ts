@@ -1,12 +1,6 @@
 /** Compares tuples with templates, and says in words why they do not match. */
-import {
-  type Pattern,
-  type Space,
-  type Template,
-  t,
-  templateBytes,
-  type Writable,
-} from '@tuplet/client';
+import { type Pattern, type Space, type Template, t, type Writable } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import {
   allMatchers,
   type CompiledMatcher,

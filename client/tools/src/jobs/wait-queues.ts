@@ -1,5 +1,6 @@
 /** Puts wait queues into words for the commands and the console, and decides which of them are stuck. */
-import type { Space, Waiter, WaitQueue, Writable } from '@tuplet/client';
+import type { Space, WaitQueue, Writable } from '@tuplet/client';
+import type { Waiter } from '@tuplet/client/internal';
 import { allMatchers } from '@tuplet/proto';
 import { ageText } from '../duration.ts';
 import { formatValue } from '../language/format.ts';

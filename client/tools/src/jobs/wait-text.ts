@@ -1,4 +1,4 @@
-import type { Wait } from '@tuplet/client';
+import type { Wait } from '@tuplet/client/internal';
 import { formatTemplate } from '../language/format-template.ts';
 
 /** Says what a job waits for, such as `step parts waits for 3 tuples that match part,17,?int`. */

@@ -1,14 +1,6 @@
 /** Parses the matchers of a typed template, such as `?int` and `1..5`. */
-import {
-  Float,
-  type Matcher,
-  type Orderable,
-  type Pattern,
-  type TemplateField,
-  Timestamp,
-  t,
-  type Writable,
-} from '@tuplet/client';
+import { Float, type Matcher, type Pattern, Timestamp, t, type Writable } from '@tuplet/client';
+import type { Orderable, TemplateField } from '@tuplet/client/internal';
 import { limits } from '@tuplet/proto';
 import type { Scanner } from './scanner.ts';
 import { parseKey, parseValue } from './value.ts';

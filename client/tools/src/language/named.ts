@@ -4,16 +4,8 @@
  *   seat,id:1,price:30,state:free
  *   seat,price:<50,state:free|held
  */
-import {
-  type Field,
-  type FieldDefinition,
-  type Pattern,
-  type TagDefinition,
-  type Template,
-  t,
-  templateBytes,
-  type Writable,
-} from '@tuplet/client';
+import { type Pattern, type TagDefinition, type Template, t, type Writable } from '@tuplet/client';
+import { type Field, type FieldDefinition, templateBytes } from '@tuplet/client/internal';
 import { fieldNamePattern, kindNames, mostSimilar, positionalPath } from '@tuplet/proto';
 import { UsageError } from '../exit.ts';
 import { formatValue } from './format.ts';

@@ -1,13 +1,6 @@
 /** Turns an encoded template back into one that the SDK accepts. Its text would not be exact. */
-import {
-  float,
-  type Matcher,
-  type Orderable,
-  type Pattern,
-  type Template,
-  t,
-  type Writable,
-} from '@tuplet/client';
+import { float, type Matcher, type Pattern, type Template, t, type Writable } from '@tuplet/client';
+import type { Orderable } from '@tuplet/client/internal';
 import {
   allMatchers,
   type CompiledMatcher,

@@ -6,7 +6,8 @@ import {
   type ServerWritableStream,
   status,
 } from '@grpc/grpc-js';
-import { type Client, type Template, TupletError, templateBytes } from '@tuplet/client';
+import { type Client, type Template, TupletError } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import { compileTemplate, isProblem, shortMessage } from '@tuplet/proto';
 import { runnableMax } from '../jobs/held-back.ts';
 import { formatTemplate } from '../language/format-template.ts';

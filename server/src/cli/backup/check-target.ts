@@ -1,7 +1,6 @@
 /** Rejects an import that would harm its target, with BackupError and before it has written anything. */
 import {
   type Client,
-  type Copy,
   metaOf,
   type Space,
   type TagDefinition,
@@ -9,6 +8,7 @@ import {
   TupletError,
   t,
 } from '@tuplet/client';
+import type { Copy } from '@tuplet/client/admin';
 import { scheduleTag } from '@tuplet/proto';
 import { definitionsWith } from '@tuplet/tools/definitions';
 import { readSome } from '@tuplet/tools/jobs/find';

@@ -1,13 +1,8 @@
 /** One line of an export: a space, a definition, a tuple, or the mark of its start or end. */
 
-import {
-  type Copy,
-  type Original,
-  type SpaceSettings,
-  type Step,
-  Timestamp,
-  type Writable,
-} from '@tuplet/client';
+import { Timestamp, type Writable } from '@tuplet/client';
+import type { Copy, Original, SpaceSettings } from '@tuplet/client/admin';
+import type { Step } from '@tuplet/client/internal';
 import { decodeTuple, decodeValue, type Value } from '@tuplet/proto';
 import type { Definition } from '@tuplet/tools/definitions';
 import { togetherToJson, valueFromJson, valueToJson } from '@tuplet/tools/value-json';

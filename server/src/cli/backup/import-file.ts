@@ -4,7 +4,8 @@
  */
 import { existsSync } from 'node:fs';
 import { type FileHandle, rm, writeFile } from 'node:fs/promises';
-import { type Client, type Copy, type Space, Timestamp, TupletError } from '@tuplet/client';
+import { type Client, type Space, Timestamp, TupletError } from '@tuplet/client';
+import type { Copy } from '@tuplet/client/admin';
 import { eventTag, scheduleTag } from '@tuplet/proto';
 import { definitionsWith, definitionText, isInForce } from '@tuplet/tools/definitions';
 import { fileMode } from '../../node/system/make-folders.ts';

@@ -5,7 +5,8 @@
 
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Client, type ClusterSnapshot, TupletError } from '@tuplet/client';
+import { type Client, TupletError } from '@tuplet/client';
+import type { ClusterSnapshot } from '@tuplet/client/admin';
 import { malformed } from '@tuplet/proto';
 import { present } from '../../base/assert.ts';
 import { dataFormat, FormatError } from '../../base/format-error.ts';

@@ -3,7 +3,12 @@
  * moves leaderships, and completes upgrades.
  */
 
-import type { ClusterDescription, ClusterGroup, ClusterNode, NodeState } from '@tuplet/client';
+import type {
+  ClusterDescription,
+  ClusterGroup,
+  ClusterNode,
+  NodeState,
+} from '@tuplet/client/admin';
 import { groupsText } from '@tuplet/proto';
 import { clientCommand, examples, type Session, withClient } from '@tuplet/tools/client-command';
 import {

@@ -1,7 +1,7 @@
 /** `tuplet export` and `tuplet import`: copy tuples to a text file and back. */
 import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { templateBytes } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import {
   type ClientOptions,
   clientCommand,

@@ -1,4 +1,9 @@
-import type { ClusterDescription, ClusterNode, ClusterReplica, ReplicaRole } from '@tuplet/client';
+import type {
+  ClusterDescription,
+  ClusterNode,
+  ClusterReplica,
+  ReplicaRole,
+} from '@tuplet/client/admin';
 import test from 'ava';
 import { numbersOf, unitCalled } from '../../machines.ts';
 import { problemsOf, stopBlocker } from '../cluster-health.ts';

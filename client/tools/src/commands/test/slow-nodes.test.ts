@@ -1,4 +1,4 @@
-import type { ClusterDescription, ClusterNode } from '@tuplet/client';
+import type { ClusterDescription, ClusterNode } from '@tuplet/client/admin';
 import test from 'ava';
 import type { ClusterSample } from '../rates.ts';
 import { slownesses, slowProblems } from '../slow-nodes.ts';

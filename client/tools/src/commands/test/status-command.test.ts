@@ -1,4 +1,5 @@
-import { type ClusterDescription, TupletError } from '@tuplet/client';
+import { TupletError } from '@tuplet/client';
+import type { ClusterDescription } from '@tuplet/client/admin';
 import test from 'ava';
 import type { Session } from '../../client-command.ts';
 import { status } from '../status-command.ts';

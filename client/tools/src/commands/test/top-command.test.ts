@@ -1,4 +1,4 @@
-import type { ClusterDescription, SpaceLoad } from '@tuplet/client';
+import type { ClusterDescription, SpaceLoad } from '@tuplet/client/admin';
 import test from 'ava';
 import type { StuckWork } from '../../jobs/causes.ts';
 import { showSample } from '../top-command.ts';

@@ -1,4 +1,5 @@
-import { float, t as m, type Template, templateBytes } from '@tuplet/client';
+import { float, t as m, type Template } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import test from 'ava';
 import { formatTemplate } from '../../language/format-template.ts';
 import { decodeTemplate } from '../decode-template.ts';

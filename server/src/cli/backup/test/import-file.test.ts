@@ -5,13 +5,8 @@ import { writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
-import {
-  type Client,
-  type Copy,
-  type CopyOutcome,
-  TupletError,
-  type WriteOptions,
-} from '@tuplet/client';
+import { type Client, TupletError, type WriteOptions } from '@tuplet/client';
+import type { Copy, CopyOutcome } from '@tuplet/client/admin';
 import test, { type ExecutionContext } from 'ava';
 import { startHouse } from '../../../../test/contract/house.ts';
 import { type ImportOptions, importFile } from '../import-file.ts';

@@ -4,7 +4,8 @@ import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Client, type ClusterSnapshot, TupletError } from '@tuplet/client';
+import { type Client, TupletError } from '@tuplet/client';
+import type { ClusterSnapshot } from '@tuplet/client/admin';
 import { encodeTuple, errorRow } from '@tuplet/proto';
 import test from 'ava';
 import {

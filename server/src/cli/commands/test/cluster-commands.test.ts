@@ -1,4 +1,4 @@
-import type { ClusterDescription, ClusterNode, NodeState } from '@tuplet/client';
+import type { ClusterDescription, ClusterNode, NodeState } from '@tuplet/client/admin';
 import type { Session } from '@tuplet/tools/client-command';
 import test from 'ava';
 import { startHouse } from '../../../../test/contract/house.ts';

@@ -6,16 +6,8 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import type { ServiceError } from '@grpc/grpc-js';
-import {
-  type Client,
-  connect,
-  createToken,
-  t as m,
-  type Right,
-  Timestamp,
-  TupletError,
-  type User,
-} from '@tuplet/client';
+import { type Client, connect, t as m, Timestamp, TupletError } from '@tuplet/client';
+import { createToken, type Right, type User } from '@tuplet/client/admin';
 import { encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';

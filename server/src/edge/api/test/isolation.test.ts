@@ -1,6 +1,6 @@
 /** What users with few rights can learn and change if they guess or copy the ids of another user. */
 import { status } from '@grpc/grpc-js';
-import type { Right } from '@tuplet/client';
+import type { Right } from '@tuplet/client/admin';
 import { encodeValue, type Method } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';

@@ -2,7 +2,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { connect, createToken } from '@tuplet/client';
+import { connect } from '@tuplet/client';
+import { createToken } from '@tuplet/client/admin';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { freePorts } from '../../../../test/cluster/free-ports.ts';

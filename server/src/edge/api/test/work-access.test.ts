@@ -1,6 +1,7 @@
 /** The rights and the account of a worker's user. */
 
-import { t as m, type Right } from '@tuplet/client';
+import { t as m } from '@tuplet/client';
+import type { Right } from '@tuplet/client/admin';
 import type { WorkStartInit } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { BareWorker } from '../../../../test/contract/bare-worker.ts';

@@ -1,0 +1,9 @@
+/**
+ * What only our own server, tools and tests import. It can change in any version.
+ *
+ * @internal
+ */
+export { renewSessions, setProgram } from './client.ts';
+export { jobOutcomes } from './jobs/history.ts';
+export type * from './signatures.ts';
+export { templateBytes } from './tuples/template.ts';
