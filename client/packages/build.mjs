@@ -18,6 +18,7 @@ const target = join(root, 'build/packages');
 /**
  * Entry points by export name, relative to `dist/src` without extension. `files` are copied as they
  * are. `separate` keeps one file per module, so that the classes of all entry points are the same.
+ * `untyped` are entry points that only our own code loads.
  */
 const packages = [
   {
@@ -33,15 +34,15 @@ const packages = [
   },
   {
     folder: 'client',
-    entries: { '.': 'index', './admin': 'admin/index', './internal': 'internal' },
-    threads: { './heartbeat-thread': 'heartbeat/heartbeat-thread' },
+    entries: { '.': 'index', './admin': 'admin/index' },
+    untyped: { './heartbeat-thread': 'heartbeat/heartbeat-thread', './internal': 'internal' },
     separate: true,
   },
   { folder: 'client/postgres', entries: { '.': 'index' } },
   {
     folder: 'server',
     entries: { '.': 'index', './admin': 'admin', './testing': 'testing' },
-    threads: { './node-thread': 'embedded/node-thread' },
+    untyped: { './node-thread': 'embedded/node-thread' },
     programs: ['cli/main'],
     files: ['bin'],
     hasConsole: true,
@@ -66,12 +67,12 @@ for (const each of packages) await buildPackage(each);
 process.stdout.write(await wheel);
 
 async function buildPackage(each) {
-  const { folder, entries, threads = {}, programs = [], separate, files = [], hasConsole } = each;
+  const { folder, entries, untyped = {}, programs = [], separate, files = [], hasConsole } = each;
   const source = join(root, folder);
   const out = join(target, basename(folder));
   rmSync(out, { recursive: true, force: true });
   const about = JSON.parse(readFileSync(join(source, 'package.json'), 'utf8'));
-  const built = [...Object.values(entries), ...Object.values(threads)];
+  const built = [...Object.values(entries), ...Object.values(untyped)];
   const contained = new Set(hasConsole ? ['preact'] : []);
   for (const format of ['esm', 'cjs']) {
     const folderOut = join(out, format);
@@ -106,7 +107,12 @@ async function buildPackage(each) {
           if (name !== undefined) contained.add(name);
         }
     }
-    await writeTypes(join(source, 'dist/src'), Object.values(entries), folderOut);
+    await writeTypes(
+      join(source, 'dist/src'),
+      Object.values(entries),
+      folderOut,
+      folder === 'client',
+    );
     if (format === 'cjs')
       writeFileSync(join(folderOut, 'package.json'), '{ "type": "commonjs" }\n');
   }
@@ -149,7 +155,7 @@ async function buildWheel() {
 }
 
 /** Writes `package.json` as it is published. */
-function writeManifest({ folder, entries, threads = {}, programs = [], separate }, about, out) {
+function writeManifest({ folder, entries, untyped = {}, programs = [], separate }, about, out) {
   const place = (name) => (separate ? name : name.split('/').at(-1));
   const exported = {};
   for (const [name, entry] of Object.entries(entries)) {
@@ -167,7 +173,7 @@ function writeManifest({ folder, entries, threads = {}, programs = [], separate 
       writeFileSync(join(stub, 'package.json'), `${JSON.stringify(main)}\n`);
     }
   }
-  for (const [name, entry] of Object.entries(threads)) {
+  for (const [name, entry] of Object.entries(untyped)) {
     exported[name] = { import: `./esm/${place(entry)}.js`, require: `./cjs/${place(entry)}.js` };
   }
   exported['./package.json'] = './package.json';
@@ -265,7 +271,7 @@ function remote() {
 }
 
 /** Writes one file of declarations per entry point, with only the types that its users can reach. */
-async function writeTypes(source, entries, folder) {
+async function writeTypes(source, entries, folder, hasOneChunk) {
   const bundle = await rollup({
     input: Object.fromEntries(entries.map((entry) => [entry, join(source, `${entry}.d.ts`)])),
     external: (name) => !name.startsWith('.') && !name.startsWith('/'),
@@ -278,6 +284,10 @@ async function writeTypes(source, entries, folder) {
     dir: folder,
     entryFileNames: '[name].d.ts',
     chunkFileNames: 'shared-[hash].d.ts',
+    // In several chunks, helper types would be exported, and TypeScript would try to name them (TS2742).
+    ...(hasOneChunk && {
+      manualChunks: (id, { getModuleInfo }) => (getModuleInfo(id).isEntry ? undefined : 'all'),
+    }),
   });
   await bundle.close();
 }

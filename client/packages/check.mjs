@@ -263,11 +263,11 @@ try {
   for (const archive of archives) {
     const path = join(built, archive);
     check(`publint ${archive}`, 'publint', [path, '--strict'], base);
-    // Bundlers copy the files of these threads. Programs do not import them.
+    // Bundlers copy the files of these threads. Programs import neither them nor `internal`.
     check(
       `attw ${archive}`,
       'attw',
-      [path, '--exclude-entrypoints', 'heartbeat-thread', 'node-thread'],
+      [path, '--exclude-entrypoints', 'heartbeat-thread', 'node-thread', 'internal'],
       base,
     );
   }
