@@ -3,6 +3,7 @@
  *
  * @internal
  */
+export { restored as restoredResult } from './claims/step-results.ts';
 export { renewSessions, setProgram } from './client.ts';
 export { jobOutcomes } from './jobs/history.ts';
 export type * from './signatures.ts';

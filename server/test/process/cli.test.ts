@@ -372,7 +372,7 @@ test('job and jobs show that a job is being cancelled, and what it has begun', a
   await space.define('pay', { key: 1, unique: true });
   const { id } = await space.write(['pay', 1, 100]);
   const claim = await space.claim(['pay', 1, m.int]);
-  await claim.step('debit', () => 7);
+  await claim.step('debit', () => 7n);
   await t.throwsAsync(claim.step('wire', () => Promise.reject(new Error('no answer'))));
   await space.put(['pay', 1, 50], { delayMs: 0 });
   const story =

@@ -12,7 +12,8 @@ import {
 import { defined } from '../defined.ts';
 import { formatAge, parseCount, parseNames, parseTime } from '../duration.ts';
 import { exitCodes, UsageError } from '../exit.ts';
-import { formatTuple, formatValue } from '../language/format.ts';
+import { finishedSteps, resultText } from '../jobs/progress.ts';
+import { formatTuple } from '../language/format.ts';
 import { LanguageError, parseTuple } from '../language/language.ts';
 import { templateIn } from '../language/named.ts';
 import { instant, shortened, table } from '../output.ts';
@@ -224,8 +225,8 @@ export function momentsOf(job: FinishedJob): readonly Moment[] {
     what,
     detail,
   });
-  const steps = job.steps.map(({ name, result, finishedAt = job.writtenAt }) =>
-    at(finishedAt, 'step', result === undefined ? name : `${name}: ${formatValue(result)}`),
+  const steps = finishedSteps(job).map(({ name, result, finishedAt = job.writtenAt }) =>
+    at(finishedAt, 'step', result === undefined ? name : `${name}: ${resultText(result)}`),
   );
   // Several things can happen within a millisecond, so sorting by time is not enough.
   const stepsUntil = (time: Timestamp, isIncluded: boolean): Moment[] => {

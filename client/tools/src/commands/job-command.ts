@@ -15,7 +15,7 @@ import { exitCodes } from '../exit.ts';
 import { type Cause, causeOfWait } from '../jobs/causes.ts';
 import { clientsOf, readById, writtenMsOf } from '../jobs/find.ts';
 import { idleWorkers, kindsOf } from '../jobs/kinds.ts';
-import { endingText, finishedSteps, inputText } from '../jobs/progress.ts';
+import { endingText, finishedSteps, inputText, resultText } from '../jobs/progress.ts';
 import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent.ts';
 import { placeOf } from '../jobs/wait-queues.ts';
 import { waitText } from '../jobs/wait-text.ts';
@@ -87,10 +87,7 @@ export async function storyOf(
     steps.length > 0 &&
       table(
         ['FINISHED STEP', 'RESULT'],
-        steps.map(({ name, result }) => [
-          name,
-          result === undefined ? '' : shortened(formatValue(result as Writable)),
-        ]),
+        steps.map(({ name, result }) => [name, shortened(resultText(result))]),
       ),
     begunSteps.length > 0 &&
       table(

@@ -1,7 +1,8 @@
 /** Says how far a job has come, and why it must not continue. */
 import type { Ending, Job, Writable } from '@tuplet/client';
 import type { Step } from '@tuplet/client/internal';
-import { formatTuple } from '../language/format.ts';
+import { restoredResult } from '@tuplet/client/internal';
+import { formatTuple, formatValue } from '../language/format.ts';
 
 /** Not a step of the handler: the server stores in it the tuple that a debounced put has replaced. */
 const inputStep = 'tuplet/input';
@@ -19,8 +20,15 @@ export function endingText({ cause, reason }: Ending, isDead: boolean): string {
 }
 
 /** The steps that handlers have finished. */
-export function finishedSteps(job: Job | undefined): readonly Step[] {
+export function finishedSteps<Its extends Step>(
+  job: { readonly steps: readonly Its[] } | undefined,
+): readonly Its[] {
   return job?.steps.filter(({ name }) => name !== inputStep) ?? [];
+}
+
+/** The result of a step, without the records in which the SDK stores the types of some values. */
+export function resultText(result: Step['result']): string {
+  return result === undefined ? '' : formatValue(restoredResult(result) as Writable);
 }
 
 /** The tuple that the current run began with. Undefined unless a debounced put has replaced it. */
