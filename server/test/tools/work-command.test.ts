@@ -70,12 +70,12 @@ test('a command gets the same idempotency key in each attempt', async (t) => {
   const script = `echo "$TUPLET_IDEMPOTENCY_KEY" >&2; exit 65`;
   const { space, stop, code } = await start(t, script);
   await space.write(['job', 1]);
-  await space.read(['job', 1], { states: ['dead'] });
+  const dead = await space.read(['job', 1], { states: ['dead'] });
   stop();
   await code;
   await space.jobs.redrive(['job', 1]);
   const claim = await space.claim(['job', 1]);
-  t.true(metaOf(claim.tuple)?.job?.reasons[0]?.endsWith(claim.idempotencyKey));
+  t.true(metaOf(dead)?.job?.reasons[0]?.endsWith(claim.idempotencyKey));
 });
 
 // Alone, because it changes the environment.

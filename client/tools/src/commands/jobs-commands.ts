@@ -71,6 +71,7 @@ space without an error limit (\`--max-errors 0\`), such as one for locks, a tupl
 has crashed is ready again and not listed.
 
 ENDING lists the jobs that are cancelled, late or expired, or have failed for good. They stay until a worker ends them.
+Only up to 1,000 tuples of each state are checked.
 
 CLIENT is the worker's name: by default, its host name and process id. With access control, users without
 the observe right see the worker's session id instead. Users with the observe right but not the
@@ -147,8 +148,12 @@ export async function jobs(
     .toSorted((one, other) => since(one) - since(other))
     .map((tuple) => ({ tuple, client: names.get(metaOf(tuple)?.job?.session ?? 0) }));
   const failed = await failedOf(space, template ?? [t.rest], summaries, maxErrors > 0);
-  const ending = summaries
-    .flatMap(({ state, tuples }) => (state === 'dead' ? [] : tuples))
+  // Jobs with a unique key count as records until a worker has completed one.
+  const keyed =
+    records.count === 0 ? [] : (await readSome(space, template ?? [t.rest], 'ready')).tuples;
+  const ending = keyed
+    .filter(([tag]) => records.tags.includes(tag as string))
+    .concat(summaries.flatMap(({ state, tuples }) => (state === 'dead' ? [] : tuples)))
     .filter((tuple) => metaOf(tuple)?.job?.ending !== undefined);
   const states = summaries.map(({ state, count, oldestMs }) => {
     const oldest = Number.isFinite(oldestMs) ? new Date(oldestMs).toISOString() : null;

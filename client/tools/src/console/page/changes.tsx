@@ -20,7 +20,8 @@ export function selectionOf(tuples: readonly TupleVersion[]): Selection {
   };
 }
 
-export function isRecord({ kinds }: Sample, space: string, { fields }: ShownTuple): boolean {
+export function isRecord({ kinds }: Sample, space: string, { fields, state }: ShownTuple): boolean {
+  if (state !== 'ready') return false;
   return kinds.some(
     (kind) => kind.space === space && kind.tag === fields[0] && kind.role === 'record',
   );
