@@ -442,10 +442,11 @@ recipe('a program that writes jobs gets their results', {
   },
 });
 
-recipe('cancelled jobs are gone', {
+recipe('cancelled jobs are gone after the next take', {
   page: 'job-queue',
   check: async ({ t, space }, _dead, next) => {
     await next.ended;
+    t.is(await space().takeIfExists([m.rest]), undefined);
     t.is(await space().count([m.rest], { states }), 0);
   },
 });
