@@ -1,5 +1,5 @@
 /**
- * What applications import. Some types are here only because a program with `declaration: true` must be able to name
+ * Exports what applications need. Some types are here only because a program with `declaration: true` must be able to name
  * the type of a template or a definition.
  *
  * @module @tuplet/client

@@ -1,5 +1,5 @@
 /**
- * What only our own server, tools and tests import. It can change in any version.
+ * Exports what only our own server, tools and tests need. It can change in any version.
  *
  * @internal
  */

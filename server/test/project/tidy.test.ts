@@ -108,7 +108,7 @@ test('the tools import nothing of the server, only the SDK', (t) => {
       .filter((target) =>
         target.startsWith('.')
           ? !join(dirname(path), target).startsWith('client/tools/src/')
-          : /^(@tuplet\/(?!client$|proto$|proto\/)|tuplet)/.test(target),
+          : /^(@tuplet\/(?!client(\/admin|\/internal)?$|proto$|proto\/)|tuplet)/.test(target),
       )
       .map((target) => `${path} imports ${target}`),
   );
