@@ -16,6 +16,8 @@ const base = mkdtempSync(join(tmpdir(), 'tuplet-packages-'));
 const tools = ['typescript@5.9.3', '@types/node@20', 'jest@30', 'vitest@3', 'ava@7'];
 /** The oldest version that the README of the SDK promises. */
 const oldestTypeScript = 'oldest-typescript@npm:typescript@5.4.5';
+const tsc = '../node_modules/typescript/bin/tsc';
+const oldestTsc = '../node_modules/oldest-typescript/bin/tsc';
 
 /** Writes a tuple and takes it, in a node inside the process. */
 const body = `
@@ -46,7 +48,7 @@ const compiler = (options) => JSON.stringify({ compilerOptions: { ...strict, ...
 const library = (from) => `import { type Client, metaOf, type Space, t } from '${from}';
 import { createToken } from '${from}/admin';
 export const template = ['job', t.int, t.oneOf('a', 'b'), t.record({ at: t.timestamp }), t.rest] as const;
-export const either = t.anyOf(['a', t.listOf(t.string)], ['b', t.any]);
+export const either = t.union(['a', t.listOf(t.string)], ['b', t.any]);
 export const fields = { id: t.int, note: t.nullable(t.string), state: t.oneOf('new', 'paid') };
 export const token = createToken();
 export const administer = (client: Client) => [client.admin, client.admin.describeCluster()] as const;
@@ -61,15 +63,12 @@ export async function start(space: Space) {
     worker: space.worker(Order.where(), (each) => [Order({ ...each, state: 'paid' })]),
   };
 }`;
-/** The types of Node.js need a newer TypeScript than ours do, so the oldest one skips libraries. */
+/** The oldest TypeScript skips libraries, because the types of Node.js can need a newer one. */
 const declaring = (options) => ({
-  'tsconfig.json': compiler({ ...options, declaration: true }),
+  'tsconfig.json': compiler({ ...options, declaration: true, outDir: 'out' }),
   'client.ts': library('@tuplet/client'),
   'tuplet.ts': library('tuplet'),
-  run: [
-    ['node', '../node_modules/typescript/bin/tsc', '--outDir', 'out'],
-    ['node', '../node_modules/oldest-typescript/bin/tsc', '--outDir', 'out', '--skipLibCheck'],
-  ],
+  run: [[tsc], [oldestTsc, '--skipLibCheck']],
 });
 
 /** Asks `tuplet mcp` for its tools. */
@@ -161,13 +160,13 @@ const projects = {
       esModuleInterop: true,
     }),
     'main.ts': typed,
-    run: [['tsc'], ['node', 'main.js']],
+    run: [[tsc], ['node', 'main.js']],
   },
   'TypeScript, ES modules': {
     'package.json': '{ "type": "module" }',
     'tsconfig.json': compiler({ module: 'nodenext' }),
     'main.ts': typed,
-    run: [['tsc'], ['node', 'main.js']],
+    run: [[tsc], ['node', 'main.js']],
   },
   'Declarations, CommonJS': {
     'package.json': '{}',
