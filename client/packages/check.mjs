@@ -14,6 +14,10 @@ const built = join(here, '../../build/packages');
 const archives = readdirSync(built).filter((name) => name.endsWith('.tgz'));
 const base = mkdtempSync(join(tmpdir(), 'tuplet-packages-'));
 const tools = ['typescript@5.9.3', '@types/node@20', 'jest@30', 'vitest@3', 'ava@7'];
+/** The oldest version that the README of the SDK promises. */
+const oldestTypeScript = 'oldest-typescript@npm:typescript@5.4.5';
+const tsc = '../node_modules/typescript/bin/tsc';
+const oldestTsc = '../node_modules/oldest-typescript/bin/tsc';
 
 /** Writes a tuple and takes it, in a node inside the process. */
 const body = `
@@ -39,6 +43,33 @@ async function main(): Promise<void> {${body}
 main().catch((error: unknown) => { console.error(error); process.exit(1); });`;
 const strict = { strict: true, target: 'es2022', types: ['node'], skipLibCheck: false };
 const compiler = (options) => JSON.stringify({ compilerOptions: { ...strict, ...options } });
+
+/** A library whose declarations must name the types that the SDK infers. */
+const library = (from) => `import { type Client, metaOf, type Space, t } from '${from}';
+import { createToken } from '${from}/admin';
+export const template = ['job', t.int, t.oneOf('a', 'b'), t.record({ at: t.timestamp }), t.rest] as const;
+export const either = t.union(['a', t.listOf(t.string)], ['b', t.any]);
+export const fields = { id: t.int, note: t.nullable(t.string), state: t.oneOf('new', 'paid') };
+export const token = createToken();
+export const administer = (client: Client) => [client.admin, client.admin.describeCluster()] as const;
+export async function start(space: Space) {
+  const Order = await space.define('order', { fields, key: 'id', unique: true });
+  const plain = await space.define('user', { key: 1, unique: true });
+  const order = await space.take(Order.where({ state: 'new' }));
+  return {
+    ...{ Order, plain, order, where: Order.where(), made: Order({ id: 1, state: 'new' }) },
+    ...{ meta: metaOf(order), tuple: await space.read(template), claim: await space.claim(either) },
+    ...{ written: await space.write(['job']), events: space.notify(template) },
+    worker: space.worker(Order.where(), (each) => [Order({ ...each, state: 'paid' })]),
+  };
+}`;
+/** The oldest TypeScript skips libraries, because the types of Node.js can need a newer one. */
+const declaring = (options) => ({
+  'tsconfig.json': compiler({ ...options, declaration: true, outDir: 'out' }),
+  'client.ts': library('@tuplet/client'),
+  'tuplet.ts': library('tuplet'),
+  run: [[tsc], [oldestTsc, '--skipLibCheck']],
+});
 
 /** Asks `tuplet mcp` for its tools. */
 const agent = `
@@ -129,13 +160,21 @@ const projects = {
       esModuleInterop: true,
     }),
     'main.ts': typed,
-    run: [['tsc'], ['node', 'main.js']],
+    run: [[tsc], ['node', 'main.js']],
   },
   'TypeScript, ES modules': {
     'package.json': '{ "type": "module" }',
     'tsconfig.json': compiler({ module: 'nodenext' }),
     'main.ts': typed,
-    run: [['tsc'], ['node', 'main.js']],
+    run: [[tsc], ['node', 'main.js']],
+  },
+  'Declarations, CommonJS': {
+    'package.json': '{}',
+    ...declaring({ module: 'commonjs', moduleResolution: 'node10', esModuleInterop: true }),
+  },
+  'Declarations, ES modules': {
+    'package.json': '{ "type": "module" }',
+    ...declaring({ module: 'nodenext' }),
   },
   Jest: {
     'package.json': '{}',
@@ -206,7 +245,12 @@ try {
   writeFileSync(join(base, 'package.json'), '{ "private": true }');
   const own = archives.map((name) => join(built, name));
   const installing = promisify(execFile)('sh', ['-c', installWheel]);
-  check('npm install', 'npm', ['install', '--no-audit', '--no-fund', ...own, ...tools], base);
+  check(
+    'npm install',
+    'npm',
+    ['install', '--no-audit', '--no-fund', ...own, ...tools, oldestTypeScript],
+    base,
+  );
   await installing;
   for (const [name, { run, ...files }] of Object.entries(projects)) {
     const folder = join(base, name.replaceAll(/\W+/g, '-').toLowerCase());
@@ -218,11 +262,11 @@ try {
   for (const archive of archives) {
     const path = join(built, archive);
     check(`publint ${archive}`, 'publint', [path, '--strict'], base);
-    // Bundlers copy the files of these threads. Programs do not import them.
+    // Bundlers copy the files of these threads. Programs import neither them nor `internal`.
     check(
       `attw ${archive}`,
       'attw',
-      [path, '--exclude-entrypoints', 'heartbeat-thread', 'node-thread'],
+      [path, '--exclude-entrypoints', 'heartbeat-thread', 'node-thread', 'internal'],
       base,
     );
   }

@@ -2,13 +2,13 @@
 import {
   type EventKind,
   type Space,
-  type SyncKind,
   type Timestamp,
   type TupleEvent,
   t,
   type Value,
   type Writable,
 } from '@tuplet/client';
+import type { SyncKind } from '@tuplet/client/internal';
 import { decodeTuple, eventTag } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';
@@ -22,7 +22,7 @@ import { printed } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
 
 const kinds: readonly EventKind[] = [
-  ...(['written', 'taken', 'returned', 'replaced', 'expired', 'cancelled'] as const),
+  ...(['written', 'taken', 'returned', 'replaced', 'expired', 'cancelled', 'deleted'] as const),
   ...(['claimed', 'completed', 'failed', 'dead', 'ready'] as const),
 ];
 

@@ -7,9 +7,9 @@ import {
   type Timestamp,
   TupletError,
   type Value,
-  type When,
   type Writable,
 } from '@tuplet/client';
+import type { When } from '@tuplet/client/internal';
 import { timerMsMax } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
 import {
@@ -68,7 +68,7 @@ function addRun(schedule: Command): void {
     .addHelpText(
       'after',
       `
-Exits with 1 if the job is dead or cancelled. If it does not finish in time, shows what it is waiting for.
+Exits with 1 if the job is dead, cancelled or deleted. If it does not finish in time, shows what it is waiting for.
 ${examples('schedule run sales', 'schedule run backup --wait 10m')}`,
     )
     .action((name: string, options: ClientOptions & { readonly wait: number }) =>

@@ -1,0 +1,10 @@
+/**
+ * Exports what only our own server, tools and tests need. It can change in any version.
+ *
+ * @internal
+ */
+export { restored as restoredResult } from './claims/step-results.ts';
+export { renewSessions, setProgram } from './client.ts';
+export { jobOutcomes } from './jobs/history.ts';
+export type * from './signatures.ts';
+export { templateBytes } from './tuples/template.ts';
