@@ -94,7 +94,7 @@ function encodeCopy({ tuple, original }: Copy): Uint8Array {
 
 function storedOf(original: Original): StoredTupleInit {
   const { state = 'ready', deliveries, failures, writtenAt, leaseEnd, job, trace } = original;
-  const { due, crashes, reasons, failedAt, begunSteps, wait, canEnd, replaced } = job ?? {};
+  const { due, crashes, reasons, failedAt, begunSteps, wait, canEnd, restartsAt } = job ?? {};
   const steps = job?.steps?.map(({ name, result, tuples, wait }) => ({
     name,
     waitFor: wait,
@@ -105,7 +105,8 @@ function storedOf(original: Original): StoredTupleInit {
     ...job.ending,
     cause: (endingCauses.indexOf(job.ending.cause) + 1) as EndingCause,
   };
-  const progress = { steps, begunSteps, ending, waitFor: wait, canEnd, replaced };
+  const restart = { restartsAt, replaced: restartsAt !== undefined };
+  const progress = { steps, begunSteps, ending, waitFor: wait, canEnd, ...restart };
   return {
     tupleId: original.id,
     originalId: original.originalId,

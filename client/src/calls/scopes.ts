@@ -47,19 +47,3 @@ export function checkOutsideTransaction({ name }: Method): void {
   const message = `claim.${name.replace('claim.', '')} was called inside a transaction, but is not a part of it; call it before or after the transaction`;
   throw errorFor('REQUEST_INVALID', message);
 }
-
-/**
- * Like `promise`, but if it rejects to end discarded code, that is no unhandled rejection: the code may have ended before
- * it awaits the promise. `replacement` returns that error, or undefined for an ordinary one.
- */
-export function unwinding<Result>(
-  promise: Promise<Result>,
-  replacement: () => TupletError | undefined,
-): Promise<Result> {
-  const returned: Promise<Result> = promise.catch((error) => {
-    const ending = replacement();
-    if (ending !== undefined) returned.catch(() => {});
-    throw ending ?? error;
-  });
-  return returned;
-}

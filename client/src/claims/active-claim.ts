@@ -24,8 +24,9 @@ import {
   writeManyChecks,
 } from '../calls/options.ts';
 import { checkTuples, prepare, toDuration, tupleBytes } from '../calls/request-fields.ts';
-import { checkOutsideTransaction, unwinding } from '../calls/scopes.ts';
+import { checkOutsideTransaction } from '../calls/scopes.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
+import { unwinding } from '../calls/unwinding.ts';
 import { cannotWait, claimLost, tooLarge } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';

@@ -5,6 +5,7 @@
 import { isDate } from 'node:util/types';
 import { decodeValue, limits, type Timestamp } from '@tuplet/proto';
 import { checked, valueBytes } from '../calls/request-fields.ts';
+import { errorFor } from '../error.ts';
 import { Naming, namingOf } from '../tuples/naming.ts';
 import { fromStored, type Value } from '../tuples/value.ts';
 
@@ -37,17 +38,25 @@ export function restored(value: Value | undefined): unknown {
   return new Naming(values[0] ?? null, fields).convert(values);
 }
 
-/** Leaves the errors to the encoder, also that of a value which contains itself. */
+/** Leaves other errors to the encoder. */
 function wrapped(value: unknown, depth: number): unknown {
   if (typeof value === 'bigint') return { [bigint]: value };
-  if (typeof value !== 'object' || value === null || depth > limits.valueDepthMax) return value;
+  if (typeof value !== 'object' || value === null) return value;
+  if (depth > limits.valueDepthMax)
+    throw errorFor('VALUE_INVALID', `value nests deeper than ${limits.valueDepthMax} levels`);
   if (isDate(value)) return { [date]: value };
   const inner = (each: unknown): unknown => wrapped(each, depth + 1);
   const naming = namingOf(value);
   if (naming !== undefined)
     return { [tuple]: naming.toList(value).map(inner), [names]: naming.names };
   if (Array.isArray(value)) return value.map(inner);
-  return isRecord(value) ? mapValues(value, inner) : value;
+  if (!isRecord(value)) return value;
+  if (date in value || bigint in value || tuple in value)
+    throw errorFor(
+      'VALUE_INVALID',
+      'keys that begin with tuplet/ are reserved in the result of a step',
+    );
+  return mapValues(value, inner);
 }
 
 /** Whether a value is a plain object of any realm. */

@@ -55,6 +55,7 @@ export function suspended(): TupletError {
 
 /** A `catch` block that rethrows at once looks like `finally` at run time, so only the source can tell. */
 function catches(handler: unknown, method: string): boolean {
-  const [before = '', ...after] = String(handler).split(`.${method}(`);
-  return /\btry\b/.test([before, ...after.slice(0, -1)].join()) && /\bcatch\b/.test(after.join());
+  // A `try`, then the call before any `catch` or `finally`, and then a `catch` before the next `try`.
+  const around = String.raw`\btry\s*\{(?:(?!\}\s*(?:catch|finally)\b)[^])*\.${method}\((?:(?!\btry\s*\{)[^])*\}\s*catch\b`;
+  return new RegExp(around).test(String(handler));
 }

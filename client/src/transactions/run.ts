@@ -34,8 +34,8 @@ import {
   tagBytes,
   toOrder,
 } from '../calls/request-fields.ts';
-import { unwinding } from '../calls/scopes.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
+import { unwinding } from '../calls/unwinding.ts';
 import type { ClaimKey } from '../claims/claim-link.ts';
 import type { Requests, Responses } from '../engine/operation.ts';
 import { errorFor, TupletError } from '../error.ts';
@@ -212,7 +212,7 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
       const before = this.#cancelled.size;
       for (const each of jobs) {
         const { id = 0, job } = metaOf(each as unknown[]) ?? {};
-        if (this.#cancelled.has(id) || (job?.ending && !job.replaced)) continue;
+        if (this.#cancelled.has(id) || (job?.ending && !job.restartsAt)) continue;
         this.#cancelled.add(id);
         this.#add(toCancel(id, options?.reason));
       }

@@ -89,8 +89,8 @@ export interface Job {
   readonly wait: Wait | undefined;
   /** Set if its last worker had `onDead`. If the job is cancelled, it then waits for such a worker. */
   readonly canEnd?: boolean;
-  /** Set if a put with a delay has changed it while it ran. The job starts over afterwards. */
-  readonly replaced?: boolean;
+  /** Set if a put with a delay has changed it while it ran. The job starts over afterwards, but not before this time. */
+  readonly restartsAt?: Timestamp | undefined;
 }
 
 /** The causes of an early end, in the order of their numbers in the contract. */
@@ -150,7 +150,10 @@ export type TupleReference = readonly unknown[] | Named | number | { readonly id
 export function idOf(tuple: TupleReference): number {
   if (typeof tuple === 'number') return tuple;
   const meta: { readonly id: number } | undefined = isTuple(tuple) ? metaOf(tuple) : tuple;
-  if (typeof meta?.id === 'number') return meta.id;
+  // The `id` of a copy such as `{ ...seat }` is one of its fields.
+  const isCopy =
+    meta === tuple && Object.keys(tuple).length > 1 && !('revision' in tuple || 'token' in tuple);
+  if (typeof meta?.id === 'number' && !isCopy) return meta.id;
   const message = 'must be a tuple that this SDK returned, or the id of a tuple';
   throw errorFor('REQUEST_INVALID', message, { field: 'tuple_id' });
 }
@@ -222,7 +225,7 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
         ? undefined
         : { name: wait.name, template: wait.template?.slice(), count: wait.count },
     ...(message.canEnd && { canEnd: true }),
-    ...(message.replaced && { replaced: true }),
+    ...(message.replaced && { restartsAt: timestampOf(message.restartsAt) }),
   };
 }
 

@@ -84,8 +84,9 @@ for (const how of ['throws', 'waits'])
           for (;;) await tx.get('cell', 0);
         };
         reads.push(endless().catch((error) => tx.get('cell', 1).catch(() => error.reason)));
-        // Nothing awaits this one, and it must not end the process.
+        // Nothing awaits these, and they must not end the process.
         void tx.get('cell', 1);
+        void endless();
         if (how === 'throws') throw new Error('unknown item');
         await tx.read(['missing']);
       },
@@ -223,4 +224,20 @@ test('a renamed wait fails, instead of waiting for a tuple that its job has [5.3
     space.worker(['order'], handler, { onFailure });
   });
   t.like(failure, { reason: 'STEP_CHANGED' });
+});
+
+test('a step refuses a result that contains itself, and the name of its input [5.20]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['order']);
+  const claim = await space.claim(['order']);
+  const parent = { children: [] as object[] };
+  for (let n = 0; n < 30; n += 1) parent.children.push({ parent });
+  await t.throwsAsync(
+    claim.transact('tree', () => parent),
+    { message: /nests deeper/ },
+  );
+  await t.throwsAsync(
+    claim.transact('tuplet/input', () => 1),
+    { message: /belongs to the server/ },
+  );
 });

@@ -292,3 +292,50 @@ test('an old program passes on a field that it does not know [7.17]', async (t) 
   });
   await t.throwsAsync(guess, { message: /lacks fields that a newer program has added/ });
 });
+
+test('a run that puts its own record overwrites a newer put only if it has read that [15.7]', async (t) => {
+  const { space, Payout, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  const claim = await debited(space);
+  await space.put(Payout({ ...payout, cents: 150 }), { delayMs: 0 });
+  await claim.transact('progress', (tx) => tx.put(Payout({ ...payout, note: 'half' })));
+  await claim.complete(async (tx) => {
+    const { cents = 0 } = (await tx.get(Payout, 'ann')) ?? {};
+    tx.put(Payout({ ...payout, cents: cents - payout.cents }));
+  });
+  t.like((await space.claim(all)).tuple, { cents: 50, note: null });
+});
+
+test('a cancel ends both the run of a debounced job and the next one [15.7]', async (t) => {
+  const { space, Payout, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  await (await debited(space)).release();
+  await space.put(Payout({ ...payout, cents: 50 }), { delayMs: dayMs });
+  t.deepEqual([await space.cancel(all), await space.transact((tx) => tx.cancel(all))], [1, 0]);
+  space.worker(all, () => t.fail('the job is cancelled'), { onDead: report });
+  t.deepEqual(await space.takeMany(ended, { min: 2 }), [
+    ['ended', 'cancelled', 100, ['debit']],
+    ['ended', 'cancelled', 50, []],
+  ]);
+});
+
+test('a late job without steps does not keep a debounced put from running [5.27]', async (t) => {
+  const { node, space, Payout, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  await node.advance(2_000);
+  space.worker(all, ({ cents }) => [['ended', cents]], { deadlineMs: 1_500 });
+  await space.read(all, { states: ['dead'] });
+  await space.put(Payout({ ...payout, cents: 50 }), { delayMs: 0 });
+  t.deepEqual(await space.take(ended), ['ended', 50]);
+});
+
+test('a worker does not complete the unfinished run of another one [15.7]', async (t) => {
+  const { space, Payout, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  await (await debited(space)).release();
+  await space.put(Payout({ ...payout, note: 'by cheque' }), { delayMs: 0 });
+  const fail = (): never => t.fail('the run belongs to another worker');
+  space.worker(Payout.where({ note: 'by cheque' }), fail, { onDead: fail });
+  const dead = metaOf(await space.read(all, { states: ['dead'] }));
+  t.regex(dead?.job?.reasons[0] ?? '', /passed the job to another worker/);
+});

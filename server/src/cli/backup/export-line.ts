@@ -113,7 +113,7 @@ export function withJob(line: string, job: SnapshotJob | undefined): string {
     endingReason: ending?.reason,
     endingCause: ending?.cause,
     canEnd: job.canEnd,
-    ...(job.restart && { replaced: true, state: 'delayed', delayEnd: timeOf(job.restart.dueMs) }),
+    restartsAt: job.restart?.cancels === undefined ? timeOf(job.restart?.dueMs) : undefined,
     trace: trace && traceOf(trace),
   });
 }
@@ -162,7 +162,8 @@ export function withEffect(line: string, job: SnapshotJob | undefined, effect: E
   const old = JSON.parse(startsOver ? line : withJob(line, job));
   const steps = [...(old.steps ?? [])];
   if (step && !startsOver) steps.push(stepToJson(step));
-  if (kind === 'debounce' && !startsOver && !steps.some(({ name }) => name === inputStep))
+  const isDebounced = kind === 'debounce' && !startsOver;
+  if (isDebounced && !steps.some(({ name }) => name === inputStep))
     steps.push({ name: inputStep, tuples: [old.tuple] });
   const keepsLease = (kind === 'increment' || kind === 'put') && contents?.leaseMs === undefined;
   return lineOf({
@@ -170,16 +171,21 @@ export function withEffect(line: string, job: SnapshotJob | undefined, effect: E
     ...(startsOver && fresh),
     ...(cancels && {
       endingReason: old.endingReason ?? cancels,
-      replaced: undefined,
+      restartsAt: undefined,
       state: undefined,
       delayEnd: undefined,
     }),
-    ...(kind === 'debounce' && !startsOver && { replaced: true, dead: undefined }),
     ...(steps.length > 0 && { steps }),
     // A prepared tuple already has its fields.
     ...(contents && kind !== 'insert' && { tuple: fieldsOf(contents.bytes) }),
     ...(contents && originOf(contents)),
     ...(keepsLease && { leaseEnd: old.leaseEnd }),
+    ...(isDebounced && {
+      restartsAt: timeOf(Date.now() + (contents?.delayMs ?? 0)),
+      state: cancels ? undefined : old.state,
+      delayEnd: cancels ? undefined : old.delayEnd,
+      dead: undefined,
+    }),
   });
 }
 
@@ -236,7 +242,7 @@ export function parseLine(text: string): ExportLine {
       steps: steps?.map(parseStep),
       begunSteps: others.begunSteps,
       canEnd: others.canEnd,
-      replaced: others.replaced,
+      restartsAt: timeIn('restartsAt'),
       ending: endingReason && { cause: others.endingCause ?? 'cancelled', reason: endingReason },
     },
     trace,

@@ -11,6 +11,7 @@ import {
 import type * as contract from '@tuplet/proto/contract';
 import type { LogIndex, Sequence, SessionId, TupleId } from '../../base/ids.ts';
 import { requestIdBytesMax, resultsMax } from '../../base/limits.ts';
+import { inputStep } from '../../core/partition/jobs/job.ts';
 import { digestOf, storedRequestId } from '../../node/router/digest.ts';
 import {
   type Identity,
@@ -122,6 +123,12 @@ export function stepOf({ name, result, waitFor }: contract.Step, path: string): 
 
 export function stepNameOf(name: string, field: string): string {
   checkLength(field, name.length, [1, stepNameMax], 'characters');
+  if (name === inputStep)
+    reject(
+      'REQUEST_INVALID',
+      field,
+      `the step ${inputStep} belongs to the server; use another name`,
+    );
   return name;
 }
 

@@ -28,6 +28,7 @@ import {
   sessionLeaseMsMax,
 } from '../../base/limits.ts';
 import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
+import { inputStep } from '../../core/partition/jobs/job.ts';
 import { reasonsMax } from '../../core/partition/jobs/job-life.ts';
 import { roomBytes, stepsProblem } from '../../core/partition/jobs/steps.ts';
 import { timeMsMax } from '../../core/partition/store/deadlines.ts';
@@ -439,7 +440,9 @@ function copyOf(stored: contract.StoredTuple, field: string): RequestedTuple {
     failedAtMs: instantMs(job?.failedAt ?? null, `${field}.job.failed_at`),
     steps,
     endingReason: job?.ending ? cancelReasonOf(job.ending.reason) : undefined,
-    isReplaced: job?.replaced || undefined,
+    restartMs: job?.replaced
+      ? (instantMs(job.restartsAt, `${field}.job.restarts_at`) ?? 0)
+      : undefined,
     cause: causeOf.get(job?.ending?.cause),
     canEnd: job?.canEnd || undefined,
   };
@@ -461,6 +464,8 @@ function copiedSteps(job: contract.Job, tupleBytes: number, field: string): read
       return isProblem(bytes) ? reject(bytes.reason, `${path}.tuples`, bytes.message) : bytes;
     });
     checkSize(`${path}.tuples`, tuples.length, [0, resultsMax], 'tuples');
+    if (step.name === inputStep)
+      return { kind: 'step', name: inputStep, result: undefined, tuples };
     return {
       ...stepOf(step, path),
       ...(tuples.length > 0 && { tuples }),

@@ -256,7 +256,8 @@ function jobOf(job: JobInfo, { id, writtenAtMs: sinceMs }: StoredTuple): contrac
       : undefined,
     batchMax,
     canEnd: job.canEnd,
-    replaced: job.isReplaced,
+    replaced: job.restartMs !== undefined,
+    restartsAt: instant(job.restartMs),
     failedAt: instant(failedAtMs),
   };
 }

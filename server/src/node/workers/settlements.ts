@@ -121,6 +121,12 @@ export class Settlements {
     }
   }
 
+  /** Fails a job for good that the worker has never got. */
+  refuse(unassigned: TakenClaim, reason: string): void {
+    const report = ownReport(unassigned, { kind: 'fail', reason, retryMs: 0, isFinal: true });
+    this.#add({ report, job: undefined, unassigned });
+  }
+
   /** Extends the claims of jobs that have waited for room. A timeout would count as a crash. */
   pauseTimeouts(passedMs: number): void {
     const { nowMs } = this.#context;

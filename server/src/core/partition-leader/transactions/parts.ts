@@ -131,12 +131,12 @@ export class Parts {
     const isQueued = changes.some(({ action }) => action.kind === 'increment' && action.willWait);
     const visitor = this.#waiters.visit(space, request.age, request.place, isQueued);
     const prefers = isQueued ? this.#increments.preferenceOf(visitor) : undefined;
-    const hasReads = request.reads.length > 0;
-    if (hasReads && this.#waiters.count > 0)
+    const { reads } = request;
+    if (reads.length > 0 && this.#waiters.count > 0)
       this.#context.parked.unpark(retryOf(space, request.age));
     planChanges(
       this.#context,
-      { space, changes, isForRead: false, hasReads, mayWait, prefers },
+      { space, changes, isForRead: false, reads, mayWait, prefers },
       (planned) => {
         const verdict = request.isCancelled
           ? lockedTooLong

@@ -5,6 +5,7 @@ import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type {
   IncrementAction,
   PartChange,
+  ReadId,
   StoredRejection,
   UpdateAction,
 } from '../../../schema/gen/log.ts';
@@ -44,8 +45,8 @@ export interface Planning {
   readonly space: SpaceId;
   readonly changes: readonly PartChange[];
   readonly isForRead: boolean;
-  /** Whether a read may have seen these changes. */
-  readonly hasReads?: boolean;
+  /** The reads of a commit. They may have seen these changes. */
+  readonly reads?: readonly ReadId[];
   /** Which of several matches an increment should change, if it has the choice. */
   readonly prefers?: ((row: Row, action: IncrementAction) => boolean) | undefined;
   readonly caller?: SearchCaller | undefined;
@@ -96,12 +97,14 @@ class Planner {
   }
 
   #plan(): Planned | 'searches' {
-    const { state, limits } = this.#context;
-    const { space, isForRead } = this.#planning;
+    const { state, limits, openReads } = this.#context;
+    const { space, isForRead, reads = [] } = this.#planning;
     const requested = this.#withTakes();
     if (requested === undefined) return { kind: 'stale' };
     let work = partWork(state, { space, changes: requested });
-    const plan = new Plan(state, space, isForRead);
+    const plan = new Plan(state, space, isForRead, () =>
+      reads.flatMap((id) => openReads.get(space, id)?.set ?? []),
+    );
     const changes: PartChange[] = [];
     matching.bytes += requested.length * lookupBytes;
     this.#comparedEnd = matching.bytes + limits.entryWorkMax;
@@ -194,12 +197,12 @@ class Planner {
       row !== noRow &&
       !tuples.rows.isExpired(row, this.#context.state.timestampMs) &&
       plan.matches(row, template);
-    const { isForRead, hasReads, prefers } = this.#planning;
+    const { isForRead, reads = [], prefers } = this.#planning;
     const isPreferred = (row: Row): boolean =>
       (!tuples.rows.isClaimed(row) || plan.draftOf(row) !== undefined) &&
       (action.kind === 'update' || (prefers?.(row, action) ?? true));
     const isFree = (row: Row): boolean =>
-      isMatch(row) && (isForRead || hasReads || isPreferred(row));
+      isMatch(row) && (isForRead || reads.length > 0 || isPreferred(row));
     const free = rows.find(isFree);
     if (free !== undefined) return { ...change, target: tuples.idOf(free) };
     // "No match" must be true now, and not only when an earlier search ended.

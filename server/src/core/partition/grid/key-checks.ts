@@ -20,7 +20,7 @@ import { toByteString } from '../../../schema/fields.ts';
 import type { NewTuple, StoredRejection } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import { rejected } from '../../../schema/rejections.ts';
-import { currentJob } from '../jobs/job-life.ts';
+import { currentJob, isCancellable } from '../jobs/job-life.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import type { Defined, GridParts } from './definitions.ts';
 import type { UniqueKeys } from './unique-keys.ts';
@@ -134,8 +134,7 @@ export function writeBlocker(
  * would be removed with the old job.
  */
 export function isLeaving(state: GridParts, row: Row): boolean {
-  const { ending, restart } = currentJob(state, row);
-  return ending !== undefined && restart === undefined && state.tuples.rows.state(row) !== 'dead';
+  return !isCancellable(currentJob(state, row)) && state.tuples.rows.state(row) !== 'dead';
 }
 
 /** Rejects a tuple, because an earlier one of its call has its key. */

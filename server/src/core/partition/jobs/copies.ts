@@ -11,24 +11,22 @@ import { copyOfStep } from './steps.ts';
 /** Converts the dates of a copy to a lease and a delay that begin now. Returns other tuples unchanged. */
 export function timed(tuple: NewTuple, nowMs: TimestampMs): NewTuple {
   if (tuple.original === undefined) return tuple;
-  const { leaseEndMs, dueMs = 0, isReplaced } = tuple.original;
-  // The delay of a replaced job follows its present run.
-  const delayMs = isReplaced || dueMs <= nowMs ? undefined : dueMs - nowMs;
+  const { leaseEndMs, dueMs = 0 } = tuple.original;
+  const delayMs = dueMs <= nowMs ? undefined : dueMs - nowMs;
   return { ...tuple, leaseMs: leaseEndMs === undefined ? undefined : leaseEndMs - nowMs, delayMs };
 }
 
 /** Call it when the copy has its contents. */
 export function copyJob(state: JobParts, row: Row, original: Original): void {
   const { tuples, jobs, timestampMs } = state;
-  const { id, writtenAtMs = timestampMs, deliveries, failures, dueMs = 0 } = original;
+  const { id, writtenAtMs = timestampMs, deliveries, failures, restartMs } = original;
   tuples.rows.setOriginalId(row, id);
   tuples.rows.setWrittenAt(row, writtenAtMs);
   tuples.rows.setReturns(row, deliveries, failures);
-  const startMs = Math.max(dueMs, timestampMs);
-  const restart = original.isReplaced ? { sinceMs: timestampMs, dueMs: startMs } : undefined;
+  const restart = restartMs === undefined ? undefined : { sinceMs: timestampMs, dueMs: restartMs };
   jobs.set(row, { ...jobOf(original), restart, origin: jobs.of(row).origin });
   if (original.isDead) makeDead(state, row);
-  else if (restart !== undefined && !mustFinish(jobs.of(row))) startOver(state, row, startMs);
+  else if (restart !== undefined && !mustFinish(jobs.of(row))) startOver(state, row, restart.dueMs);
 }
 
 function jobOf(original: Original): Job {

@@ -4,7 +4,7 @@ import type { Step, Wait } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { finite } from '../store/deadlines.ts';
 import type { Row } from '../store/rows.ts';
-import { inputStep, type Job, noJob } from './job.ts';
+import { inputStep, type Job, noJob, runsAgain } from './job.ts';
 import { currentJob } from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
 import { bytesOfSteps, bytesOfWait } from './steps.ts';
@@ -63,7 +63,7 @@ export function described(
       ...(wait && { wait }),
       ...(batchMax && { batchMax }),
       ...(rules.canEnd && { canEnd: true }),
-      ...(restart && { isReplaced: true }),
+      ...(runsAgain(job) && { restartMs: restart?.dueMs }),
     },
   };
 }

@@ -7,6 +7,7 @@ import { noRow, type Row } from '../store/rows.ts';
 import { dateTuple, revealTuple, writeTuple } from '../tuples/write.ts';
 import { copyJob, timed } from './copies.ts';
 import {
+  beginNextRun,
   cancelJob,
   commitStep,
   completeJob,
@@ -100,7 +101,7 @@ function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple):
   });
   const dueMs = timestampMs + (contents.delayMs ?? 0);
   const { restart } = state.jobs.of(row);
-  if (completes && restart && kind !== 'debounce') startOver(state, row, restart.dueMs);
+  if (completes && restart && kind !== 'debounce') beginNextRun(state, row, restart);
   else if (completes || (kind === 'rewrite' && !rows.isClaimed(row))) startOver(state, row, dueMs);
   else if (kind === 'debounce') debounceJob(state, row, old.bytes, dueMs, delayMsMax);
   else reconsiderWait(state, row);

@@ -41,6 +41,7 @@ import {
   mayNeedCleanup,
   noJob,
   type Rules,
+  runsAgain,
 } from './job.ts';
 import type { JobParts } from './job-parts.ts';
 import { jobWork } from './job-work.ts';
@@ -142,16 +143,16 @@ export function admitsTake(
     if (isLeftToWorkers(job, options)) admitsAll = false;
     else if (job.ending !== undefined && options?.canEnd !== true) {
       admitsAll = false;
-      if (hasNothingToUndo(job)) endJob(state, row, finishJob(state, row, job.ending));
+      if (canLeave(job)) endJob(state, row, finishJob(state, row, job.ending));
       else failJob(state, row, { reason: job.ending.reason, isFinal: true });
     }
   }
   return admitsAll;
 }
 
-/** Whether a job was cancelled before it could hold anything, and no worker is known that cleans up. */
-function hasNothingToUndo(job: Job): boolean {
-  return job.ending?.cause === 'cancelled' && !mayNeedCleanup(job);
+/** Whether an ending job need not stay dead: it has nothing to undo, and a client has cancelled or replaced it. */
+function canLeave(job: Job): boolean {
+  return !mayNeedCleanup(job) && (job.ending?.cause === 'cancelled' || job.restart !== undefined);
 }
 
 /** Whether a transaction can take a tuple. Only workers get jobs that have steps, or are ending or late. */
@@ -676,23 +677,28 @@ function noticeLease(state: JobParts, row: Row): void {
   interruptJob(state, row, 'expired', jobReasons.expired);
 }
 
-/** Whether a cancel would change a job. */
-export function isCancellable({ ending, restart }: Job): boolean {
-  return ending === undefined || restart !== undefined;
+/** Whether a job, or the run that follows it, is not ending. */
+export function isCancellable(job: Job): boolean {
+  return job.ending === undefined || runsAgain(job);
 }
 
 /** Semantics 5.26. A dead job has no next take, so it leaves at once if it has nothing to undo. */
 export function cancelJob(state: JobParts, row: Row, reason: string): void {
   interruptJob(state, row, 'cancelled', reason);
   const job = state.jobs.of(row);
-  if (state.tuples.rows.state(row) === 'dead' && hasNothingToUndo(job))
+  if (state.tuples.rows.state(row) === 'dead' && canLeave(job))
     endJob(state, row, finishJob(state, row, job.ending));
 }
 
-/** Makes a job ending, and ends its delay or its wait. A claim continues. A run that was to follow does not start. */
+/** Makes a job ending, and ends its delay or its wait. A claim continues. A run that was to follow will only end, too. */
 export function interruptJob(state: JobParts, row: Row, cause: EndingCause, reason: string): void {
   const { tuples, jobs } = state;
-  if (jobs.of(row).restart !== undefined) change(state, row, { restart: undefined });
+  const { restart } = jobs.of(row);
+  if (restart !== undefined) {
+    const next =
+      cause === 'cancelled' ? { ...restart, cancels: restart.cancels ?? reason } : undefined;
+    change(state, row, { restart: next });
+  }
   if (jobs.of(row).ending !== undefined) return;
   noticeDeadline(state, row);
   beginEnding(state, row, cause, reason);
@@ -764,8 +770,18 @@ export function startOver(
   else if (!rows.isReady(row)) tuples.setState(row, 'ready', state.timestampMs);
 }
 
-function restartJob(state: JobParts, row: Row, { dueMs, sinceMs }: Restart): void {
-  startOver(state, row, dueMs, sinceMs);
+/** Begins the run that a debounced put has asked for. */
+export function beginNextRun(
+  state: JobParts,
+  row: Row,
+  { dueMs, sinceMs, cancels }: Restart,
+): void {
+  startOver(state, row, cancels === undefined ? dueMs : 0, sinceMs);
+  if (cancels !== undefined) beginEnding(state, row, 'cancelled', cancels);
+}
+
+function restartJob(state: JobParts, row: Row, restart: Restart): void {
+  beginNextRun(state, row, restart);
   state.eventLog.add('returned', state, row);
 }
 

@@ -101,6 +101,11 @@ export function mayNeedCleanup(job: Job): boolean {
   return job.rules.canEnd === true || hasSteps(job);
 }
 
+/** Whether a debounced put has asked for another run, and no client has cancelled that. */
+export function runsAgain({ restart }: Job): boolean {
+  return restart !== undefined && restart.cancels === undefined;
+}
+
 /** Whether a job says nothing that `noJob` does not say. */
 export function isEmpty(job: Job): boolean {
   const { claim, rules, failures, attempts, steps, wait, ending, restart, origin } = job;

@@ -150,7 +150,7 @@ function planPart(
   { space, changes, checks, locked }: Part,
 ): Footprint | undefined {
   if (checks !== undefined && !areUnchanged(state, space, checks)) return undefined;
-  const plan = new Plan(state, space);
+  const plan = new Plan(state, space, false, () => (checks ? [checks] : none));
   if (changes.some((change) => plan.add(change) !== undefined)) return undefined;
   const footprint = footprintOf(state, space, plan, checks);
   // Otherwise a take in flight could get contents that its template does not match.

@@ -17,6 +17,7 @@ import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
 import type {
   CancelAction,
+  Checks,
   ClaimAction,
   Effect,
   IncrementAction,
@@ -76,6 +77,9 @@ export type Obstacle =
   /** The tuple that the leader or a read has chosen is gone, or no longer fits. */
   | { readonly kind: 'stale' };
 
+/** What some reads of a transaction depend on. */
+export type Reads = Pick<Checks, 'tuples' | 'templates'>;
+
 const stale: Obstacle = { kind: 'stale' };
 
 export class Plan {
@@ -86,6 +90,7 @@ export class Plan {
   readonly #state: GridParts;
   readonly #space: SpaceId;
   readonly #isForRead: boolean;
+  readonly #hasRead: (tuple: TupleId) => boolean;
   readonly #byRow = new Map<Row, Draft>();
   // Most plans need none of these.
   #byKey: Map<string, Draft> | undefined;
@@ -97,7 +102,9 @@ export class Plan {
   #taken: Map<Draft, Pick<Draft, 'row' | 'contents'>> | undefined;
 
   /** `isForRead`: the plan only shows a transaction its own changes, so claims and intents are no obstacles. */
-  constructor(state: GridParts, space: SpaceId, isForRead = false) {
+  constructor(state: GridParts, space: SpaceId, isForRead: boolean, reads: () => readonly Reads[]) {
+    this.#hasRead = (tuple) =>
+      reads().some(({ tuples, templates }) => templates.length > 0 || tuples.includes(tuple));
     this.#state = state;
     this.#space = space;
     this.#isForRead = isForRead;
@@ -172,11 +179,15 @@ export class Plan {
         ? (this.#claimedByOther(draft) ?? this.#set(draft, 'rewrite', tuple))
         : veto(repeatsKey(key, tuple.bytes));
     const { jobs, tuples } = this.#state;
+    const isReplaced = jobs.of(draft.row).restart !== undefined;
+    // A job has room for only one next run.
     if (draft.cancels !== undefined && exists(draft) && draft.kind !== 'debounce')
-      return this.#replace(key, draft, 'debounce', tuple);
+      return isReplaced
+        ? { kind: 'busy', tuple: tuples.idOf(draft.row) }
+        : this.#replace(key, draft, 'debounce', tuple);
     const isOwnJob = draft.completes && draft.kind === 'none';
-    // A debounced put is newer than the result of the run, so it wins.
-    if (isOwnJob && jobs.of(draft.row).restart !== undefined) return undefined;
+    // Semantics 15.7: a debounced put is newer than the result of the run, so it wins.
+    if (isOwnJob && isReplaced) return undefined;
     if (!exists(draft) || isOwnJob || this.#isForRead)
       return this.#replace(key, draft, 'rewrite', tuple);
     const state = draft.row === noRow ? 'ready' : tuples.rows.state(draft.row);
@@ -224,6 +235,7 @@ export class Plan {
     }
     if (draft.cancels !== undefined && draft.kind !== 'debounce')
       return veto(rejected('cancels-own'));
+    if (this.#isSuperseded(draft)) return undefined;
     // It keeps the times that an earlier change has set.
     const earlier = draft.contents;
     const tuple = earlier
@@ -231,6 +243,12 @@ export class Plan {
       : put.tuple;
     const obstacle = this.#claimedByOther(draft) ?? this.#leaving(draft);
     return obstacle ?? this.#replace(key, draft, 'put', tuple);
+  }
+
+  /** Semantics 15.7: whether a run puts its own record, and has not seen a debounced put that is newer. */
+  #isSuperseded({ row, tuple, kind, completes, step }: Draft): boolean {
+    if (tuple === undefined || kind !== 'none' || !(completes || step)) return false;
+    return this.#state.jobs.of(row).restart !== undefined && !this.#hasRead(tuple);
   }
 
   #delete(tagAndKey: Uint8Array, position: number): Obstacle | undefined {
