@@ -9,7 +9,7 @@ import { run } from './driver.ts';
 import { programs } from './programs.ts';
 
 const seed = Number(process.env['TUPLET_PAIRS_SEED'] ?? 4);
-const numRuns = Number(process.env['TUPLET_PAIRS_PROGRAMS'] ?? 64);
+const numRuns = Number(process.env['TUPLET_PAIRS_PROGRAMS'] ?? 192);
 /** After so many ms, a failing program is reported without shrinking it further. */
 const shrinkingMsMax = 60_000;
 
