@@ -83,6 +83,16 @@ def define(c, on):
     return on.space.define(c.tags, **options)
 
 
+def delete(c, on):
+    if c.tag:
+        return on.space.delete(c.tag, c.key)
+    return on.space.delete(id=c.tupleId) if c.tupleId else on.space.delete(c.template)
+
+
+async def idempotency_key(_, claim):
+    return claim.idempotency_key
+
+
 async def definitions(_, on):
     return [
         {"tags": one["tags"], "version": one["version"]} for one in await on.space.definitions()
@@ -173,12 +183,12 @@ OPERATIONS = {
     "put": lambda c, on: on.space.put(c.tuple, **c.options),
     "get": lambda c, on: on.space.get(c.tag, c.key),
     "getMany": lambda c, on: on.space.get_many(c.tag, c["keys"]),
-    "delete": lambda c, on: on.space.delete(c.tag, c.key),
+    "delete": delete,
+    "update": lambda c, on: on.space.update(c.template, {c.field: c.value}),
     "increment": lambda c, on: on.space.increment(c.template, c.field, c.delta, **c.options),
     "count": lambda c, on: on.space.count(c.template),
-    "cancel": lambda c, on: on.space.cancel(c.template),
+    "cancel": lambda c, on: on.space.cancel(c.template, reason=c.reason),
     "jobs.redrive": lambda c, on: on.space.jobs.redrive(c.template),
-    "jobs.stop": lambda c, on: on.space.jobs.stop(c.template, c.reason),
     "jobs.history": history,
     "transact": lambda c, on: on.space.transact(transaction(c), **c.options),
     "tx.get": lambda c, tx: tx.get(c.tag, c.key),
@@ -198,6 +208,8 @@ OPERATIONS = {
     "tx.writeMany": change(lambda c, tx: tx.write_many(c.tuples)),
     "tx.put": change(lambda c, tx: tx.put(c.tuple, **c.options)),
     "tx.delete": change(lambda c, tx: tx.delete(c.tag, c.key)),
+    "tx.update": change(lambda c, tx: tx.update(c.template, {c.field: c.value})),
+    "tx.cancel": lambda c, tx: tx.cancel(c.template, reason=c.reason),
     "tx.increment": change(lambda c, tx: tx.increment(c.template, c.field, c.delta, **c.options)),
     "tx.complete": change(lambda c, tx: tx.complete(objects[c.claim])),
     "schedules.set": lambda c, on: on.space.schedules.set(
@@ -218,6 +230,7 @@ OPERATIONS = {
     "claim.fail": lambda c, claim: claim.fail(c.reason, **c.options),
     "claim.release": lambda c, claim: claim.release(),
     "claim.transact": lambda c, claim: claim.transact(c.name, transaction(c)),
+    "claim.idempotencyKey": idempotency_key,
     "claim.extend": lambda c, claim: claim.extend(c.ms / 1000),
     "claim.step": step,
     "claim.sleep": lambda c, claim: claim.sleep(c.name, c.ms and c.ms / 1000, **c.options),

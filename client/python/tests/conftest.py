@@ -11,6 +11,7 @@ from support import CHECKOUT
 import tuplet
 import tuplet.sync
 import tuplet.testing
+from tuplet._contract import warn_once
 
 
 @pytest.fixture(scope="session")
@@ -49,6 +50,13 @@ async def client(server):
 @pytest.fixture
 def space(client, create_space):
     return client.space(create_space())
+
+
+@pytest.fixture
+def logged(caplog):
+    """Returns the warnings so far, also those that an earlier test has already caused."""
+    warn_once.cache_clear()
+    return lambda: "\n".join(caplog.messages)
 
 
 @pytest.fixture

@@ -1,5 +1,6 @@
 """Dataclasses as tuples with named fields."""
 
+import pickle
 from dataclasses import dataclass, make_dataclass, replace
 from typing import Literal
 
@@ -81,7 +82,7 @@ async def test_a_step_returns_instances_in_each_attempt(seats):
         await seats.write(("booking",))
         await seats.take(("done",))
     seat = Seat(1, 50, "free")
-    assert results == [(seat, {"seats": [seat, 7]})] * 2
+    assert results == [(seat, {"seats": (seat, 7)})] * 2
 
 
 async def test_a_worker_gets_waits_for_and_returns_instances(seats):
@@ -100,6 +101,62 @@ async def test_old_and_new_programs_share_a_tag(seats):
     assert await seats.read_many(where(NewSeat, buyer=None)) == [NewSeat(2, 30, "free")]
     await seats.put(replace(await seats.get(Seat, 1), price=60))
     assert await seats.get(NewSeat, 1) == NewSeat(1, 60, "sold", "ann")
+
+
+async def test_an_old_worker_passes_on_a_field_that_it_does_not_know(space):
+    async def sell(claim):
+        seat = await claim.step("look", lambda key: pickle.loads(pickle.dumps(claim.tuple)))
+        assert isinstance(seat, Seat) and Seat(1, 50, "free") == seat == claim.tuple
+        return [replace(seat, state="sold"), Seat(2, 50, "sold")]
+
+    await space.define(Seat, key="id")
+    await space.define(NewSeat, key="id", version=2)
+    await space.write(NewSeat(1, 50, "free", "ann"))
+    async with space.worker(where(Seat, state="free"), sell):
+        assert (await space.take(where(NewSeat, id=1, state="sold"), wait=30)).buyer == "ann"
+    assert (await space.take(where(NewSeat, id=2))).buyer is None
+
+
+async def test_an_edit_does_not_start_a_delayed_job(seats):
+    async def edit(tx):
+        tx.put(replace(await tx.get(Seat, 3), price=20))
+
+    await seats.write(Seat(3, 10, "free"), delay=86_400)
+    await seats.transact(edit)
+    assert await seats.update(where(Seat, id=3, state="free"), state="sold")
+    assert await seats.read_many(where(Seat), states=["delayed"]) == [Seat(3, 20, "sold")]
+
+
+@dataclass
+class Cart:
+    id: int
+    state: str
+    items: dict
+
+
+@pytest.mark.parametrize(
+    ("store", "is_lost"),
+    [
+        (lambda tx, cart: None, True),
+        (lambda tx, cart: tx.put(Cart(2, "open", {})), True),
+        (lambda tx, cart: tx.put(cart), False),
+        (lambda tx, cart: tx.put(replace(cart)), False),
+        (lambda tx, cart: tx.update(where(Cart, id=1), state="paid", items=cart.items), False),
+    ],
+)
+async def test_a_change_that_is_not_put_gets_a_warning(space, logged, store, is_lost):
+    async def pay(tx):
+        cart = await tx.get(Cart, 1)
+        cart.state = "paid"
+        cart.items["tea"].append(2)
+        store(tx, cart)
+
+    await space.define(Cart, key="id", unique=True)
+    await space.put(Cart(1, "open", {"tea": [1]}))
+    await space.transact(pay)
+    assert [f"field {name} of tag 'cart'" in logged() for name in ("state", "items")] == [
+        is_lost
+    ] * 2
 
 
 async def test_mistakes_name_the_field(seats):

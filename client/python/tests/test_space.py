@@ -98,7 +98,7 @@ async def test_the_history_continues_after_a_full_page(client, create_space):
     shop = client.space(create_space(keep_done=86_400))
     for _ in range(2):
         await shop.write_many([("order",)] * 600)
-    await shop.cancel(("order",))
+    await shop.delete(("order",))
     assert len({job.id for job in await shop.jobs.history()}) == 1_200
     assert await shop.jobs.remove_history(("order",)) == 1_200
 
@@ -230,8 +230,8 @@ async def test_write_many_writes_all_or_nothing(client, create_space):
 async def test_an_empty_filter_removes_nothing(client, create_space):
     shop = client.space(create_space(keep_done=86_400))
     await shop.write_many([("order", 1), ("order", 2)])
-    assert await shop.cancel(("order", int), states=[]) == 0
-    assert await shop.cancel(("order", 1)) == 1
+    assert await shop.delete(("order", int), states=[]) == 0
+    assert await shop.delete(("order", 1)) == 1
     with pytest.raises(ValueError, match="outcomes must not be empty"):
         await shop.jobs.remove_history(("order", int), outcomes=[])
     assert len(await shop.jobs.history()) == 1
@@ -252,3 +252,29 @@ async def test_failures_that_are_far_apart_are_not_in_a_row(monkeypatch):
                 await asyncio.sleep(0.01)
             reading.cancel()
     assert set(rows) == {0}
+
+
+async def test_delete_does_not_mistake_a_key_for_an_id(space):
+    await space.write(("user", 1))
+    claim = await space.claim(("user", 1))
+    for wrong in (claim.tuple_id, "user"):
+        with pytest.raises(TypeError, match="a tag and a key"):
+            await space.delete(wrong)
+    assert await space.delete(id=claim.tuple_id) == 1
+
+
+async def test_claim_many_waits_only_with_min_or_wait(space):
+    assert await space.claim_many(("job", int)) == []
+    await space.write(("job", 1))
+    assert await space.claim_many(("job", int), min=2, wait=0.1) == []
+    claiming = asyncio.ensure_future(space.claim_many(("job", int), min=2, limit=2))
+    await space.write_many([("job", 2), ("job", 3)])
+    assert [claim.tuple for claim in await claiming] == [("job", 1), ("job", 2)]
+
+
+async def test_the_event_of_a_cancelled_job_has_its_outcome(space):
+    events = await space.notify(kinds=["cancelled"])
+    await space.write(("job",))
+    assert await space.cancel(("job",)) == 1
+    async with space.worker(("job",), print):
+        assert (await anext(events)).outcome == "cancelled"

@@ -1,6 +1,8 @@
 """The steps of a job."""
 
 import asyncio
+import enum
+from dataclasses import make_dataclass
 
 import pytest
 
@@ -113,7 +115,7 @@ async def test_a_handler_cannot_catch_its_sleep(space):
 async def test_a_lost_claim_without_a_worker_runs_no_step(space):
     await space.write(("order", 1))
     claim = await space.claim(("order", int))
-    await space.cancel(("order", int))
+    await space.delete(("order", int))
     keys = []
     with pytest.raises(tuplet.TupletError):
         await claim.step("charge", keys.append)
@@ -142,3 +144,65 @@ async def test_a_waiting_job_is_listed_and_can_be_redriven(space):
         assert await space.jobs.redrive(job.id) == 0
         assert await space.jobs.redrive(("order", int), states=["waiting"]) == 1
         await space.take(("shipped",))
+
+
+async def test_a_renamed_wait_fails_instead_of_waiting_again(space):
+    async def ship(claim):
+        await claim.wait_for("payment" if claim.steps else "paid", ("paid", 1), wait=60)
+
+    errors = asyncio.Queue()
+    await space.write_many([("order",), ("paid", 1)])
+    async with space.worker(("order",), ship, on_failure=lambda e, _: errors.put_nowait(e)):
+        error = await errors.get()
+    assert error.reason == "STEP_CHANGED" and "as 'paid'" in error.message
+
+
+_ATTEMPT = """
+import os, tuplet.sync
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from zoneinfo import ZoneInfo
+
+@(tuplet.step_result if os.environ["KNOWS"] else lambda cls: cls)
+@dataclass(frozen=True)
+class Receipt:
+    lines: tuple
+    at: datetime
+
+zones = None, timezone.utc, timezone(timedelta(hours=-3)), ZoneInfo("Europe/Oslo")
+result = {"all": [Receipt((1, ("a", [])), datetime(2030, 7, 1, 2, 3, 4, 5, z)) for z in zones]}
+with tuplet.sync.connect() as client:
+    claim = client.space(os.environ["SPACE"]).claim(("order",))
+    try:
+        for step in (claim.step, claim.transact):
+            print(repr(step(step.__name__, lambda _: print("runs") or result)) == repr(result))
+    except tuplet.TupletError as error:
+        print(error.reason, error.message)
+    claim.release()
+"""
+
+
+async def test_a_result_comes_back_as_it_was_in_each_process(server, space, python):
+    def attempt(knows):
+        env = {"TUPLET_SERVER": server, "SPACE": space.name, "KNOWS": knows}
+        return python("-c", _ATTEMPT, **env).stdout.read()
+
+    await space.write(("order",))
+    assert attempt("yes") == "runs\nTrue\n" * 2
+    assert attempt("yes") == "True\n" * 2
+    assert attempt("").startswith("STEP_CHANGED a step has returned __main__.Receipt")
+
+
+@pytest.mark.parametrize(
+    ("result", "fix"),
+    [
+        (make_dataclass("Receipt", ["id"])(1), "@tuplet.step_result"),
+        (enum.IntEnum("Status", ["PAID"]).PAID, "return its value"),
+        ([tuplet.Page([], None)], "a plain tuple"),
+        ({"tuplet/date": 1}, "reserved"),
+    ],
+)
+async def test_a_result_that_cannot_come_back_is_refused(space, result, fix):
+    await space.write(("order",))
+    with pytest.raises(TypeError, match=fix):
+        await (await space.claim(("order",))).step("charge", lambda key: result)

@@ -277,3 +277,97 @@ async def test_an_infinite_wait_has_no_limit(space):
     )
     await space.write(("go",))
     assert await reading == [("go",), ("go",)]
+
+
+async def test_a_run_with_torn_reads_ends_at_its_next_read(server, space, logged):
+    runs = []
+
+    async def total(tx):
+        runs.append(tx)
+        _, _, tail = await tx.get("end", "tail")
+        if len(runs) == 1:
+            await other.space(space.name).update(("end", "head", int), {2: 3})
+            await other.space(space.name).update(("end", "tail", int), {2: 5})
+        _, _, at = await tx.get("end", "head")
+        cells = 0
+        while at != tail:
+            cells, at = cells + await tx.count(("cell", at)), at + 1
+        return cells
+
+    await space.define("end", key=1, unique=True)
+    await space.write_many([("end", "head", 0), ("end", "tail", 2), ("cell", 3), ("cell", 4)])
+    async with tuplet.connect(server) as other:
+        assert await asyncio.wait_for(space.transact(total), 30) == 2
+    assert len(runs[0]._checks) < 5
+    assert "inside a transaction" in logged()
+
+
+async def test_an_error_after_many_reads_is_confirmed_in_groups(space, monkeypatch):
+    commit, groups = space._commit, []
+
+    def counting(transaction):
+        groups.append(len(transaction["checks"]))
+        return commit(transaction)
+
+    async def search(tx):
+        for n in range(150):
+            await tx.count(("cell", n))
+        raise LookupError
+
+    monkeypatch.setattr(space, "_commit", counting)
+    with pytest.raises(LookupError):
+        await space.transact(search)
+    assert groups == [100, 50]
+
+
+async def test_a_timeout_after_a_conflict_names_the_conflict(space, monkeypatch):
+    errors, sent = [("DEADLINE", "gave up"), ("CONFLICT", "the seat has changed")], []
+
+    async def failing(method, transaction, **request):
+        sent.append(transaction["longest_run"])
+        raise tuplet.TupletError(*errors.pop())
+
+    monkeypatch.setattr(space, "_send", failing)
+    with pytest.raises(tuplet.TupletError, match="after 1 conflicts: the seat has changed"):
+        await space.transact(lambda tx: tx.count())
+    assert [each is not None for each in sent] == [False, True]
+
+
+async def test_tx_cancel_takes_a_tuple_that_it_has_read(space):
+    async def cancel_first(tx):
+        return await tx.cancel(await tx.read(("job",)))
+
+    await space.write_many([("job",), ("job",)])
+    assert await space.transact(cancel_first) == 1
+    assert await space.cancel(("job",)) == 1
+
+
+def _yields(tx):
+    yield ("ship", tx.count(("seat",)))
+
+
+@pytest.mark.parametrize(
+    ("function", "returned", "shipped"),
+    [
+        (lambda tx: [("ship", 1)], None, 1),
+        (_yields, None, 1),
+        (lambda tx: (tx.write(("ship", 1)), tx.write(("ship", 1))), (None, None), 2),
+        (lambda tx: tx.take(("seat",)), ("seat",), 0),
+        (lambda tx: {"next": ("ship", 1)}, {"next": ("ship", 1)}, 0),
+        (lambda tx: ("ship", 1), tuplet.TupletError, 0),
+        (lambda tx: tx.read_many(("seat",)), tuplet.TupletError, 0),
+    ],
+)
+def test_no_tuple_is_dropped_that_the_function_of_complete_returns(
+    server, create_space, function, returned, shipped
+):
+    with tuplet.sync.connect(server) as client:
+        space = client.space(create_space())
+        space.write_many([("order",), ("seat",)])
+        claim = space.claim(("order",))
+        if returned is tuplet.TupletError:
+            with pytest.raises(returned, match="list of new tuples"):
+                claim.complete(function)
+        else:
+            assert claim.complete(function) == returned
+        assert space.count(("ship", 1)) == shipped

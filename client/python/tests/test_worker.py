@@ -137,14 +137,12 @@ async def test_a_worker_that_hangs_loses_its_claim(server, space, monkeypatch):
     assert await space.count(("hung", int)) == 0
 
 
-async def test_a_cancelled_tuple_cancels_its_handler(space):
+async def test_a_deleted_tuple_cancels_its_handler(space):
     lost = asyncio.get_running_loop().create_future()
 
     async def wait(claim):
-        cancel = {"tuple_id": claim.tuple_id, "force": {"reason": "obsolete"}}
-        asyncio.get_running_loop().call_later(
-            0.3, asyncio.ensure_future, space._call("Cancel", **cancel)
-        )
+        delete = space.delete(id=claim.tuple_id, reason="obsolete")
+        asyncio.get_running_loop().call_later(0.3, asyncio.ensure_future, delete)
         try:
             await asyncio.sleep(60)
         finally:
@@ -156,10 +154,10 @@ async def test_a_cancelled_tuple_cancels_its_handler(space):
     assert (error.reason, error.message) == ("TUPLE_DELETED", "obsolete"), error
 
 
-async def test_a_step_that_succeeds_after_a_stop_is_stored(space):
+async def test_a_step_that_succeeds_after_a_cancel_is_stored(space):
     def handle(claim):
         def charge(_key):
-            space._client._run(space._call("Cancel", tuple_id=claim.tuple_id, stop={})).result()
+            space._client._run(space._call("Cancel", tuple_id=claim.tuple_id)).result()
             while not claim.lost:
                 time.sleep(0.01)
 
@@ -242,8 +240,8 @@ async def _forgets_complete(space, claim):
     claim.complete([("mail",)])
 
 
-async def _forgets_stop(space, claim):
-    space.jobs.stop(("mail",), "obsolete")
+async def _forgets_cancel(space, claim):
+    space.cancel(("mail",))
 
 
 def _writes(space, claim):
@@ -265,7 +263,7 @@ def _writes_in_a_step(space, claim):
     [
         (_forgets_transact, "claim.transact"),
         (_forgets_complete, "claim.complete"),
-        (_forgets_stop, "jobs.stop"),
+        (_forgets_cancel, "space.cancel"),
         (_writes, "space.write"),
         (_writes_and_completes, "space.write"),
         (_writes_in_a_step, "space.write"),

@@ -20,6 +20,7 @@ from ._jobs import Attempt, FinishedJob, Schedule
 from ._named import where
 from ._notify import Event, Reader, Subscription
 from ._space import Space
+from ._step_results import step_result
 from ._transaction import Transaction
 from ._values import Matcher, Timestamp, at_least, at_most, contains
 from ._wait_queues import Waiter, WaitQueue, WaitQueues
@@ -54,5 +55,6 @@ __all__ = [
     "at_most",
     "connect",
     "contains",
+    "step_result",
     "where",
 ]

@@ -3,7 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import datetime
 from functools import cached_property, partial
@@ -12,9 +20,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 from . import _traces
 from ._awaiting import check_awaited, check_begun, must_await
 from ._contract import CONTINUING, FULL, TupletError, error_in, log, names
-from ._failure import Failure, Postponed, Suspended
-from ._named import as_instance, is_type, type_of
-from ._steps import Step, Steps, check_stored, encode_result, run_step, run_transaction
+from ._failure import Failure, Postponed, Suspended, warn_of_suspension
+from ._named import as_instance, class_of, defined, is_type, type_of
+from ._scopes import check_outside_transaction
+from ._step_results import encode_result
+from ._steps import Step, Steps, check_stored, idempotency_key_of, run_step, run_transaction
 from ._threads import block_in, blocking, resolved
 from ._transaction import SyncTransaction, Transaction, transact, with_sync
 from ._values import (
@@ -23,6 +33,7 @@ from ._values import (
     claim_token_of,
     duration_of,
     first_of,
+    is_tuple,
     plain_tuple,
     template_of,
     tuple_of,
@@ -43,7 +54,7 @@ _SETTLE_SECONDS = 240
 
 
 class Ending(NamedTuple):
-    """Why a job ends early. The cause is `stopped`, `failed` or `late`."""
+    """Why a job ends early. The cause is `cancelled`, `failed`, `late` or `expired`."""
 
     cause: str
     reason: str
@@ -58,14 +69,16 @@ class Claim:
     Attributes:
         tuple: the tuple.
         tuple_id: its id, as shown to operators.
+        idempotency_key: lets other systems ignore a repeated request. It is the same in each
+            attempt, and new when the job starts over, such as after a debounced put.
         token: a fencing token that increases with each claim of the tuple. Other systems can use it
             to reject a worker that has lost its claim.
         failures: how many earlier claims have failed: `errors` and `crashes`.
         reasons: the last 5 failure reasons, oldest first.
         ending: in `on_dead`, why the job ends early.
         lost: set if the claim was lost, so its results will be rejected. If its tuple was
-            cancelled, `lost.reason` is TUPLE_DELETED, and `lost.message` says why.
-            If its job was stopped, the reason is JOB_CANCELLED. Without a worker, only a step or
+            deleted, `lost.reason` is TUPLE_DELETED, and `lost.message` says why.
+            If its job was cancelled, the reason is JOB_CANCELLED. Without a worker, only a step or
             another call of the claim notices the loss.
     """
 
@@ -79,6 +92,7 @@ class Claim:
     ) -> None:
         self.tuple: Fields = plain_tuple(stored.tuple, template)
         self.tuple_id: int = stored.tuple_id
+        self.idempotency_key = idempotency_key_of(stored)
         self.token: int = stored.revision
         self.failures: int = stored.failures
         self.crashes: int = (job := stored.job).crashes
@@ -100,6 +114,8 @@ class Claim:
         # The call of its handler. None without a worker.
         self._run: Any = None
         self._has_ended = False
+        # Whether the job waits without its worker, so that its handler must end.
+        self._is_suspended = False
         self._unawaited: set[Any] = set()
         self._postponed: Postponed | None = None
         # Why a result could not be stored. Running the handler again would not help.
@@ -133,13 +149,14 @@ class Claim:
 
         Args:
             name: 1 to 200 characters. Each step of a handler needs its own.
-            run: gets the key. Its result is stored as a field of a tuple would be, so a tuple comes
-                back as a list. The steps of a claim can store 256 KiB in total.
+            run: gets the key. It can return what a field can hold, tuples, and dataclasses: see
+                `tuplet.step_result`. The steps of a claim can store 256 KiB in total.
         """
 
         async def run_one(_: object, keys: list[str]) -> list[Any]:
             return [await resolved(run(keys[0]))]
 
+        self._check_caller("step")
         self._check_alone()
         return (await run_step([self], name, run_one))[0]
 
@@ -150,7 +167,9 @@ class Claim:
 
         The handler exits here with a BaseException. Later, any worker runs it again from the top,
         and skips the finished steps and this one. So put all earlier side effects into steps.
+        Until the handler has ended, its calls of the claim and the space raise that exception too.
         """
+        self._check_caller("sleep")
         await self._wait(name, {}, seconds, until)
 
     async def wait_for(
@@ -159,18 +178,19 @@ class Claim:
         template: Sequence[Any],
         *,
         count: int | None = None,
-        timeout: Seconds | None = None,
+        wait: Seconds | None = None,
         until: datetime | None = None,
     ) -> Any:
         """Like `sleep`, but waits for a match, takes it, and returns it in each later attempt.
 
         With `count`, takes that many at once, and returns a list. Returns None if no match was
-        written before `timeout` or `until`. Either can be in the past.
+        written within `wait` or before `until`. Either can be in the past.
         """
+        self._check_caller("wait_for")
         if count == 0:
             return []
-        wait = {"template": template_of(template), "count": count or 1}
-        found = await self._wait(name, wait, timeout, until)
+        wanted = {"template": template_of(template), "count": count or 1}
+        found = await self._wait(name, wanted, wait, until)
         if found and (cls := type_of(template)):
             found = [as_instance(cls, each) for each in found]
         return found[0] if found and count is None else found
@@ -187,6 +207,7 @@ class Claim:
         A retry of the job skips the step, and gets its result. If the transaction must wait, the
         handler exits as in `sleep`. See `Space.transact` and `step`.
         """
+        self._check_caller("transact")
         self._check_alone()
         run = partial(self._transact, function, partial(self._commit_step, name), own_steps=1)
         return await run_transaction(self, name, run)
@@ -207,21 +228,25 @@ class Claim:
 
         Instead of results, you can pass a transaction function: see `Space.transact`. Its commit
         completes the claim, and a conflict reruns only that function. If it must wait, the handler
-        exits as in `sleep`.
+        exits as in `sleep`. If the function returns a list of new tuples, they are written, as for
+        a handler. This call returns any other value.
 
         After CONDITION_FAILED, KEY_EXISTS or an exception in the function, the claim stays open.
         """
+        self._check_caller("complete")
         self._check()
         if self._worker:
             check_awaited()
         if callable(results):
-            return await self._transact(results, self._commit_end, own_steps=0)
+            function = partial(self._with_results, results)
+            return await self._transact(function, self._commit_end, own_steps=0)
         await self._confirm(self._complete(whole(results)))
 
     async def fail(
         self, reason: str, *, retry: bool = True, retry_in: Seconds | None = None
     ) -> None:
         """Puts the tuple back, and counts an error: see Failure."""
+        self._check_caller("fail")
         if self._postponed:
             return await self.release()
         await self._confirm(
@@ -230,6 +255,7 @@ class Claim:
 
     async def release(self, *, retry_in: Seconds | None = None) -> None:
         """Puts the tuple back without counting a failure."""
+        self._check_caller("release")
         own = {"retry_in": duration_of(retry_in)}
         await self._confirm(self._end(release=self._postponed.release if self._postponed else own))
 
@@ -242,13 +268,49 @@ class Claim:
         self._check_alone()
         if not self._begin_step(name):
             await check_stored(self, name, wait)
-            return self.steps[name].result
+            return self._steps.result(name)
+        self._steps.check_not_renamed(name, wait)
         self._steps.waits += 1
         await asyncio.sleep(0)  # In a `gather` of two waits, the job would wait only for the first.
         if not self._worker or self._steps.running or self._steps.waits > 1:
             raise ValueError("a job can wait only in a worker, and only while no other step runs")
-        await self._confirm(self._end(wait_for={"name": name, **wait, **end}))
-        raise Suspended
+        await self._suspend({"name": name, **wait, **end})
+
+    async def _suspend(self, wait: dict[str, Any]) -> None:
+        """Lets the job wait without its worker, and ends the handler (decision 0034)."""
+        reply = self._end(wait_for=wait)
+        # Before the answer, so that no other task of the handler sees an ordinary error.
+        self._is_suspended = True
+        error = await asyncio.shield(reply)
+        # After these errors, the job continues elsewhere, too.
+        if error is None or error.reason in ("JOB_CANCELLED", "OUTCOME_UNKNOWN"):
+            raise Suspended
+        self._is_suspended = False
+        await self._confirm(reply)
+
+    async def _with_results(self, function: Any, tx: Transaction) -> Any:
+        """Runs the function of `complete`, and writes the tuples that it returns."""
+        returned = await finished(function(tx))
+
+        def was_read(value: Any) -> bool:
+            return value is self.tuple or tx._stored(value) is not None
+
+        if was_read(returned):
+            return returned
+        if isinstance(returned, (list, tuple, set, frozenset)):
+            # A lambda with several changes returns a None for each.
+            if all(each is None for each in returned):
+                return returned
+            if all(is_tuple(each) and not was_read(each) for each in returned):
+                return tx.write_many(returned)
+        elif class_of(returned) not in defined:
+            return returned
+        text = (
+            "the function of `complete` can return a list of new tuples to write, but has returned"
+            " a single tuple, another list, or tuples that it has read"
+        )
+        fix = "Write them with tx.write, or return them in a dict."
+        raise TupletError("REQUEST_INVALID", text, fix)
 
     def _begin_step(self, name: str) -> bool:
         with self._storing():
@@ -259,8 +321,7 @@ class Claim:
             self._check_alone()
             if len(self._steps.running) > own_steps:
                 raise ValueError("a transaction can only wait while no other step runs")
-            await self._confirm(self._end(wait_for=wait))
-            raise Suspended
+            await self._suspend(wait)
 
         self._transactions += 1
         try:
@@ -379,6 +440,8 @@ class Claim:
 
     async def _confirm(self, reply: Awaitable[TupletError | None]) -> None:
         if error := await asyncio.shield(reply):
+            if self._is_suspended:
+                raise Suspended
             if _is_loss(error) and not self.lost:
                 self.lost = error
             raise error
@@ -397,7 +460,7 @@ class Claim:
 
     @property
     def _can_store(self) -> bool:
-        """Steps can store their results also after a stop, so that `on_dead` can undo them."""
+        """Steps can store their results also after a cancel, so that `on_dead` can undo them."""
         return not self._has_ended and (self.lost is None or self.lost.reason == "JOB_CANCELLED")
 
     def _span(self, step: str | None = None) -> AbstractContextManager[None]:
@@ -410,7 +473,18 @@ class Claim:
             self._space.name, self._stored, first_of(self.tuple), self._attempt
         )
 
+    def _check_caller(self, method: str) -> None:
+        check_outside_transaction(method)
+        self._check_not_suspended()
+
+    def _check_not_suspended(self) -> None:
+        if self._is_suspended:
+            warn_of_suspension("has called the claim or the space")
+            raise Suspended
+
     def _check(self) -> None:
+        if self._is_suspended:
+            raise Suspended
         if self.lost or self._postponed or self._has_ended:
             raise self.lost or self._postponed or TupletError("CLAIM_LOST", "the claim has ended")
 
@@ -436,11 +510,12 @@ class Batch(tuple[Claim, ...]):
         `run` gets the tuples that have not finished this step, and their keys. It returns a result
         for each, which is stored with that job.
         """
+        self[0]._check_caller("step")
         try:
             return await run_step(self, name, run)
         except TupletError as error:
             if error.reason in _LOST and any(claim.lost for claim in self):
-                raise Postponed("a job of the batch was stopped or lost") from error
+                raise Postponed("a job of the batch was cancelled or lost") from error
             raise
 
 
@@ -471,7 +546,9 @@ class SyncClaim:
     def complete(self, results: Callable[[SyncTransaction], T]) -> T: ...
     def complete(self, results: Any = ()) -> Any:
         """See `tuplet.Claim.complete`."""
-        return self._block(self._inner.complete, with_sync(whole(results)))
+        if callable(results):
+            return self._block(self._inner.complete, with_sync(lambda tx: whole(results(tx))))
+        return self._block(self._inner.complete, whole(results))
 
     def _block(self, method: Any, /, *args: Any, **options: Any) -> Any:
         self._space._client._check_open()
@@ -488,6 +565,13 @@ class SyncBatch(tuple[SyncClaim, ...]):
 def whole(results: Any) -> Any:
     """The code of a generator belongs to the handler, so it ends before the results are stored."""
     return list(results) if isinstance(results, Iterator) else results
+
+
+async def finished(results: Any) -> Any:
+    """Like `whole`, for what an async function or generator returns."""
+    if isinstance(results := await resolved(results), AsyncIterator):
+        return [each async for each in results]
+    return whole(results)
 
 
 def _is_loss(error: TupletError) -> bool:

@@ -140,6 +140,12 @@ def warn_of_retries(failures: int, error: TupletError) -> None:
         log.warning("still retrying after %d failures: %s", failures, error)
 
 
+@functools.lru_cache(maxsize=1_000)
+def warn_once(text: str) -> None:
+    """Logs a warning that would otherwise repeat for each job."""
+    log.warning("%s", text)
+
+
 def pause_after(failures: int, error: TupletError) -> float:
     """How long to wait after this many earlier failures, in seconds: 25 ms, doubled up to 2 s."""
     warn_of_retries(failures + 1, error)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import builtins
 from typing import Any
 
-from ._contract import TupletError
+from ._contract import TupletError, warn_once
 from ._values import Seconds, duration_of, seconds_of
 
 # Pause of a job that has no room for a step.
@@ -50,11 +50,22 @@ class Suspended(BaseException):
     """Ends the handler of a job that waits. `except Exception` must not catch it."""
 
 
-class Discarded(BaseException):
-    """Ends a run of a transaction that has a conflict or waits. `except Exception` must not catch it."""
+def warn_of_suspension(what: str) -> None:
+    warn_once(
+        f"a handler {what} after its job began to wait, although the job has not failed. Its results"
+        " and its calls of the claim and the space are ignored, but other effects are not. Await"
+        " each wait alone, and catch `Exception` instead of `BaseException` or everything."
+    )
 
-    def __init__(self, why: TupletError) -> None:
-        super().__init__(why.message)
+
+class Discarded(BaseException):
+    """Ends a run of a transaction that will not commit. `except Exception` must not catch it.
+
+    `why` is its conflict or its wait. None: its function has failed, but other tasks still use it.
+    """
+
+    def __init__(self, why: TupletError | None) -> None:
+        super().__init__(why.message if why else "the transaction's function has failed")
         self.why = why
 
 

@@ -57,7 +57,7 @@ class Queries(ABC):
         if not keys:
             return []
         answer = await self._call("Get", tag=tag_value(tag), keys=map(value_of, keys))
-        tuples: list[Fields | None] = [plain_tuple(each.tuple, tag) for each in answer.found]
+        tuples: list[Fields | None] = [self._decode(each, tag) for each in answer.found]
         for position in answer.missing:
             tuples.insert(position, None)
         return tuples
@@ -77,7 +77,7 @@ class Queries(ABC):
         """
         search = search_of(template, states, order_by, descending)
         answer = await self._call("Read", limit=max_of(limit), **search)
-        return [plain_tuple(each.tuple, template) for each in answer.found]
+        return [self._decode(each, template) for each in answer.found]
 
     async def count(self, template: Sequence[Any] = (...,), *, states: Iterable[str] = ()) -> int:
         """Returns the number of matching tuples, by default in all `states` but "handed"."""
@@ -109,6 +109,9 @@ class Queries(ABC):
         request.update(kind=number("AggregateKind", kind), field=path_of(template, field))
         answer = await self._call("Aggregate", **request)
         return plain(answer.value) if answer.HasField("value") else None
+
+    def _decode(self, stored: Any, source: object) -> Fields:
+        return plain_tuple(stored.tuple, source)
 
     @abstractmethod
     async def _call(self, method: str, **request: Any) -> Any: ...
@@ -203,19 +206,35 @@ class Grid(Queries):
     ) -> None:
         """Writes a tuple in place of the one with the same key, if any.
 
-        If the old tuple stays claimed for 5 s, raises TUPLE_BUSY.
+        The old one's lease, delay, failures and steps continue. To change only some fields, use
+        `update`. If the old tuple stays claimed or its job is ending for 5 s, raises TUPLE_BUSY.
 
         Args:
-            lease: the tuple expires after this time. Default: never, whatever lease it had.
+            lease: the tuple expires after this time. Default: its old lease, unless you pass `delay`.
             delay: debounces a job: it starts over after this time, which can be 0. The call then
-                does not wait for a running job, which finishes first.
+                does not wait. A run that has begun finishes first, with the old tuple.
             max_delay: the job starts at most this long after the first put that it has not seen.
         """
         await self._change(put_of(fields, lease, delay, max_delay))
 
-    async def delete(self, tag: Any, key: Any) -> bool:
-        """Removes the tuple with a key, and returns whether there was one. Waits like `put`."""
-        return bool((await self._change(delete_of(tag, key))).deleted)
+    async def update(
+        self, template: Sequence[Any], values: Mapping[Any, Any] | None = None, /, **named: Any
+    ) -> bool:
+        """Atomically sets fields of one match. Returns False if no tuple matches.
+
+            await space.update(tuplet.where(Order, id=17, state="open"), note="confirmed")
+            await space.update(("seat", 7, "free"), {2: "sold"})  # by position
+
+        All other fields stay, and so do its lease, and the state, delay, failures and steps of a
+        job. Raises ROUTE_CHANGES if the key would change. Waits for a claimed tuple like `put`.
+        """
+        try:
+            await self._change(update_of(template, {**(values or {}), **named}))
+        except TupletError as error:
+            if error.reason != "CONDITION_FAILED":
+                raise
+            return False
+        return True
 
     async def increment(
         self,
@@ -282,11 +301,26 @@ def delete_of(tag: Any, key: Any) -> dict[str, Any]:
 
 def increment_of(template: Sequence[Any], field: Field, delta: float, wait: bool) -> dict[str, Any]:
     """Encodes an increment as a Change."""
+    target = {"template": template_of(template), "field_index": _position_of(template, field)}
+    return {"increment": {**target, "delta": value_of(delta), "will_wait": wait}}
+
+
+def update_of(template: Sequence[Any], values: Mapping[Any, Any]) -> dict[str, Any]:
+    """Encodes an update as a Change."""
+    if not values:
+        raise ValueError("an update needs at least one field")
+    fields = [
+        {"field_index": _position_of(template, field), "value": value_of(value)}
+        for field, value in values.items()
+    ]
+    return {"update": {"template": template_of(template), "fields": fields}}
+
+
+def _position_of(template: Sequence[Any], field: Field) -> int:
     position = path_of(template, field)
     if not position.isdigit():
         raise ValueError(f"field must be the name or position of a whole field, got {field!r}")
-    target = {"template": template_of(template), "field_index": int(position)}
-    return {"increment": {**target, "delta": value_of(delta), "will_wait": wait}}
+    return int(position)
 
 
 def _listed(values: Any) -> Sequence[Any]:

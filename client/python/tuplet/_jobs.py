@@ -1,4 +1,4 @@
-"""Stops and retries jobs, searches finished ones, and manages the schedules that write new ones."""
+"""Retries jobs, searches finished ones, and manages the schedules that write new ones."""
 
 from __future__ import annotations
 
@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING, Any
 
 from ._awaiting import must_await
 from ._contract import names, new_id, number
+from ._scopes import check_scope
+from ._step_results import decode_result
 from ._values import (
     Fields,
     Seconds,
     duration_of,
-    plain,
     plain_tuple,
     states_of,
     template_of,
@@ -50,8 +51,8 @@ class FinishedJob:
     """A finished job.
 
     Attributes:
-        outcome: `completed`, `taken`, `failed`, `stopped`, `dead`, `cancelled` or `expired`.
-        reason: why it failed, or was stopped or cancelled.
+        outcome: `completed`, `taken`, `failed`, `cancelled`, `dead`, `deleted` or `expired`.
+        reason: why it failed, or was cancelled or deleted.
         attempts: the last 10, the oldest first: the failed claims, and the final one.
         steps: the results of its finished steps, by name.
     """
@@ -72,15 +73,6 @@ class Jobs:
 
     def __init__(self, space: Space) -> None:
         self._space = space
-
-    async def stop(self, template: Sequence[Any] | int, reason: str) -> int:
-        """Stops all matching jobs, or the one with this id, and returns their number.
-
-        They can write no more results. Each goes to `on_dead`, or is dead if its worker has none.
-        """
-        if isinstance(template, int):
-            return await self._change_one(template, stop={"reason": reason})
-        return await self._change(template, stop={"reason": reason})
 
     async def redrive(
         self,
@@ -178,6 +170,7 @@ class Jobs:
         outcomes: Iterable[str] | None,
         containing: Any,
     ) -> Any:
+        check_scope(self._space)
         numbers = [number("JobOutcome", outcome) for outcome in outcomes or ()]
         if outcomes is not None and not numbers:  # To the server, no outcomes mean all.
             raise ValueError("outcomes must not be empty; leave it out to select all jobs")
@@ -190,9 +183,14 @@ class Jobs:
             containing=[] if containing is ... else [value_of(containing)],
         )
 
-    async def _change_one(self, tuple_id: int, **change: Any) -> int:
-        answer = await self._space._call("Cancel", operation=new_id(), tuple_id=tuple_id, **change)
-        return int(answer.cancelled)
+    async def _end(self, kind: str, target: Any, reason: str, states: Iterable[str] | None) -> int:
+        """Cancels or deletes the matches of a template, or the tuple with an id."""
+        if not isinstance(target, int):
+            return await self._change(target, states, **{kind: {"reason": reason}})
+        if states is not None:
+            raise ValueError("states needs a template, not an id")
+        request = {"tuple_id": target, "reason": reason, "delete": kind == "delete"}
+        return int((await self._space._call("Cancel", operation=new_id(), **request)).cancelled)
 
     async def _change(
         self, template: Any, states: Iterable[str] | None = None, **change: Any
@@ -279,7 +277,9 @@ def finished_job(job: Any, template: object = None) -> FinishedJob:
             for each in job.attempts
         ],
         steps={
-            step.name: plain(step.result) if step.HasField("result") else None
+            step.name: decode_result(step.result, needs_classes=False)
+            if step.HasField("result")
+            else None
             for step in job.steps
             if not step.name.startswith("tuplet/")
         },

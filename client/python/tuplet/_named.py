@@ -24,8 +24,6 @@ KINDS = {
 }
 """The kind of each type, in templates and in definitions."""
 
-_TAG_KEY = "$tag"
-
 defined: WeakSet[type] = WeakSet()
 """The classes that a server has accepted. Another one could have its fields in the wrong order."""
 
@@ -47,7 +45,7 @@ def where(cls: type, /, **conditions: Any) -> Where:
         raise TypeError(f"expected a dataclass such as Seat, got {cls!r}")
     last = max((position_of(cls, name) for name in conditions), default=0)
     template = Where(
-        (tag_of(cls), *(conditions.get(name, Any) for name in _names(cls)[:last]), ...)
+        (tag_of(cls), *(conditions.get(name, Any) for name in names_of(cls)[:last]), ...)
     )
     template.type = cls
     return template
@@ -76,10 +74,10 @@ def declared_tag(cls: type) -> Any:
 
 
 def position_of(cls: type, name: str) -> int:
-    if name not in _names(cls):
+    if name not in names_of(cls):
         text = f"{cls.__name__} has no field {name}"
-        raise TupletError("FIELD_MISMATCH", text, f"Use one of {', '.join(_names(cls))}.")
-    return _names(cls).index(name) + 1
+        raise TupletError("FIELD_MISMATCH", text, f"Use one of {', '.join(names_of(cls))}.")
+    return names_of(cls).index(name) + 1
 
 
 def path_of(template: object, field: int | str) -> str:
@@ -101,62 +99,74 @@ def normalized(field: int | str) -> str:
 
 def as_fields(given: Any) -> Any:
     """The tag and the fields of an instance of a dataclass. Anything else stays as it is."""
-    cls: Any = type(given)
+    cls = class_of(given)
     if not is_type(cls):
         return given
     # The program may have assigned to a misspelt name.
     for name in getattr(given, "__dict__", ()):
         if not name.startswith("_") and not hasattr(cls, name):
             position_of(cls, name)
-    return (tag_of(cls), *(getattr(given, name) for name in _names(cls)))
+    return (tag_of(cls), *fields_by_name(given).values(), *newer_fields(given))
 
 
 def as_instance(cls: type, fields: tuple[Any, ...]) -> Any:
     """An older tuple can have fewer fields, and a newer one more."""
+    newer = fields[len(names_of(cls)) + 1 :]
+    has_newer = any(each is not None for each in newer)
     # No constructor runs, because a tuple that was taken would be lost if it raised an exception.
-    instance: Any = object.__new__(cls)
-    for position, name in enumerate(_names(cls), 1):
+    instance: Any = object.__new__(_carrying(cls, newer) if has_newer else cls)
+    for position, name in enumerate(names_of(cls), 1):
         object.__setattr__(instance, name, fields[position] if position < len(fields) else None)
     return instance
 
 
-def instances_as_records(result: Any) -> Any:
-    """Prepares the result of a step: each instance of a defined dataclass becomes a marked dict."""
-    cls: Any = type(result)
-    if cls in defined:
-        fields = {name: getattr(result, name) for name in _names(cls)}
-        return {_TAG_KEY: declared_tag(cls), **fields}
-    if isinstance(result, dict):
-        return {key: instances_as_records(each) for key, each in result.items()}
-    if isinstance(result, (list, tuple)):
-        return [instances_as_records(each) for each in result]
-    return result
+def class_of(value: Any) -> Any:
+    """The type of a value. For an instance with newer fields, that is the program's dataclass."""
+    return getattr(type(value), "_tuplet_class", type(value))
 
 
-def records_as_instances(result: Any) -> Any:
-    """Reverses `instances_as_records`. The class may have gained or lost fields since then."""
-    if isinstance(result, list):
-        return [records_as_instances(each) for each in result]
-    if not isinstance(result, dict):
-        return result
-    tag = result.get(_TAG_KEY)
-    classes = [cls for cls in defined if declared_tag(cls) == tag] if _TAG_KEY in result else []
-    if not classes:
-        return {key: records_as_instances(each) for key, each in result.items()}
-    cls = min(classes, key=lambda each: len(result.keys() ^ _names(each)))
-    return as_instance(cls, (tag, *map(result.get, _names(cls))))
+def fields_by_name(instance: Any) -> dict[str, Any]:
+    return {name: getattr(instance, name) for name in names_of(class_of(instance))}
+
+
+def newer_fields(instance: Any) -> tuple[Any, ...]:
+    """The values of the fields that a newer program has added (semantics 7.17)."""
+    return getattr(type(instance), "_tuplet_newer", ())
+
+
+def _carrying(cls: type, newer: tuple[Any, ...]) -> type:
+    """A subclass that holds newer fields, because `dataclasses.replace` passes on only the class."""
+
+    def own(value: Any) -> Any:
+        is_carrier = class_of(value) is cls and newer_fields(value)
+        return as_instance(cls, (None, *fields_by_name(value).values())) if is_carrier else value
+
+    members: dict[str, Any] = {
+        "_tuplet_class": cls,
+        "_tuplet_newer": newer,
+        "__slots__": (),
+        "__module__": cls.__module__,
+        "__qualname__": cls.__qualname__,
+        "__hash__": cls.__hash__,
+        "__reduce__": lambda x: (as_instance, (cls, (None, *fields_by_name(x).values(), *newer))),
+    }
+    # A dataclass compares only instances of exactly the same class.
+    for name in ("__eq__", "__lt__", "__le__", "__gt__", "__ge__"):
+        if (compare := getattr(cls, name)) is not getattr(object, name):
+            members[name] = lambda x, other, compare=compare: compare(own(x), own(other))
+    return type(cls.__name__, (cls,), members)
 
 
 def definitions_of(cls: type) -> list[dict[str, Any]]:
     """The fields of a dataclass for a Definition, with the names of their kinds."""
     hints = get_type_hints(cls)
     return [
-        {"name": name, **_kind_of(f"{cls.__name__}.{name}", hints[name])} for name in _names(cls)
+        {"name": name, **_kind_of(f"{cls.__name__}.{name}", hints[name])} for name in names_of(cls)
     ]
 
 
 @cache
-def _names(cls: type) -> list[str]:
+def names_of(cls: type) -> list[str]:
     return [field.name for field in dataclasses.fields(cls)]
 
 
@@ -170,6 +180,4 @@ def _kind_of(name: str, hint: Any) -> dict[str, Any]:
     if origin is Any or origin in KINDS:
         return {"kind": KINDS.get(origin, "unspecified")}
     known = ", ".join(each.__name__ for each in KINDS)
-    raise TypeError(
-        f"cannot store {name} of type {hint}; use {known}, Any or a Literal of strings"
-    )
+    raise TypeError(f"cannot store {name} of type {hint}; use {known}, Any or a Literal of strings")

@@ -40,6 +40,8 @@ class Event:
     """Why the job failed, if the kind is `failed` or `dead`."""
     at: datetime
     """When it happened, by the servers' clock."""
+    outcome: str | None = None
+    """If the kind is `cancelled`: `cancelled` by a client, or `failed` after errors or a deadline."""
 
 
 @dataclass(frozen=True)
@@ -206,5 +208,6 @@ def _whole(revision: list[Any], template: object) -> Iterator[tuple[Any, Event]]
             kind, new = names("EventKind")[event.kind], event.stored
             at = event.at.ToDatetime(timezone.utc)
             fields = plain_tuple(new.tuple, template)
-            yield event.place, Event(kind, fields, new.tuple_id, old, event.reason, at)
+            outcome = names("JobOutcome")[event.outcome] if event.outcome else None
+            yield event.place, Event(kind, fields, new.tuple_id, old, event.reason, at, outcome)
             old = None

@@ -10,10 +10,11 @@ from . import _traces
 from ._awaiting import must_await
 from ._claim import Claim
 from ._contract import TupletError, error_in, message, new_id, number
-from ._grid import Grid
+from ._grid import Grid, delete_of
 from ._jobs import Jobs, Schedules
 from ._notify import Readers, Subscription
-from ._transaction import Transaction, check_outside_transaction, transact
+from ._scopes import check_scope
+from ._transaction import Transaction, transact
 from ._values import (
     Field,
     Fields,
@@ -22,6 +23,7 @@ from ._values import (
     duration_of,
     first_of,
     limit_of,
+    max_of,
     order_of,
     plain_tuple,
     search_of,
@@ -182,7 +184,7 @@ class Space(Grid):
         found = await self._take(
             template_of(template), wait, order=order_of(template, order_by, descending)
         )
-        return plain_tuple(found.tuple, template) if found else None
+        return plain_tuple(found[0].tuple, template) if found else None
 
     async def take_if_exists(
         self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
@@ -204,12 +206,31 @@ class Space(Grid):
         """Like `take`, but the tuple is put back unless you complete it. Options: see `worker`."""
         options = _claim_options(claim_timeout, max_errors, max_crashes)
         order = order_of(template, order_by, descending)
-        found = await self._take(template_of(template), wait, claim_options=options, order=order)
-        return (
-            Claim(self, found, message("tuplet.v1.ClaimOptions")(**options), template)
-            if found
-            else None
-        )
+        return next(iter(await self._claim(template, wait, options, order=order)), None)
+
+    async def claim_many(
+        self,
+        template: Sequence[Any],
+        *,
+        min: int = 0,
+        limit: int = 1_000,
+        wait: Seconds | None = None,
+        claim_timeout: Seconds | None = None,
+        max_errors: int | None = None,
+        max_crashes: int | None = None,
+        order_by: Field | None = None,
+        descending: bool = False,
+    ) -> list[Claim]:
+        """Like `claim`, for up to `limit` matches. Each claim ends separately.
+
+        It waits only with `min` or `wait`. With `min`, it claims at least that many, or none.
+        """
+        if not 0 <= min <= limit:
+            raise ValueError(f"min must be 0 to {limit}, got {min}")
+        options = _claim_options(claim_timeout, max_errors, max_crashes)
+        order = order_of(template, order_by, descending)
+        wait = 0 if wait is None and not min else wait
+        return await self._claim(template, wait, options, order=order, min=min, limit=max_of(limit))
 
     @overload
     async def transact(
@@ -238,7 +259,7 @@ class Space(Grid):
             wait: how long it can wait for tuples and in `tx.retry`. It then raises TUPLE_MISSING.
                 Default: no limit.
         """
-        check_outside_transaction(self)
+        check_scope(self)
         return await transact(self, function, wait)
 
     async def cancel(
@@ -248,14 +269,41 @@ class Space(Grid):
         reason: str = "",
         states: Iterable[str] | None = None,
     ) -> int:
-        """Removes all matches, by default in any state, and returns their number.
+        """Cancels all matching jobs, or the one with this id. Returns how many were not yet ending.
 
-        Their handlers are interrupted. After an error, some may be removed: call it again.
-        Instead of a template, you can pass the id of one tuple, without `states`.
+        They can write no more results, and their handlers are interrupted. Each job stays until a
+        worker has run `on_dead` for it. If the worker has none, a job with steps is dead, and any
+        other one is removed. To remove tuples at once, use `delete`.
+
+        The call is not atomic: after an error, call it again. To cancel atomically, use `tx.cancel`.
         """
-        if isinstance(template, int) and states is None:
-            return await self.jobs._change_one(template, force={"reason": reason})
-        return await self.jobs._change(template, states, cancel={"reason": reason})
+        return await self.jobs._end("cancel", template, reason, states)
+
+    async def delete(
+        self,
+        target: Any = ...,
+        key: Any = ...,
+        *,
+        id: int | None = None,
+        reason: str = "",
+        states: Iterable[str] | None = None,
+    ) -> int:
+        """Removes tuples for good, and returns their number. To let a job clean up, use `cancel`.
+
+            await space.delete(User, 42)  # by its tag and unique key
+            await space.delete(("resize", ...), states=["dead"])  # all matches
+            await space.delete(id=claim.tuple_id)
+
+        With a key, it waits for a claimed tuple like `put`. Otherwise it also ends claims, and
+        works like `cancel`.
+        """
+        if key is not ... and id is None and not reason and states is None:
+            return int((await self._change(delete_of(target, key))).deleted)
+        if key is ... and id is None and isinstance(target, (tuple, list)):
+            return await self.jobs._end("delete", target, reason, states)
+        if key is ... and id is not None and target is ...:
+            return await self.jobs._end("delete", id, reason, states)
+        raise TypeError("pass only a tag and a key, or else a template or id=…")
 
     async def notify(
         self,
@@ -272,14 +320,15 @@ class Space(Grid):
         After a lost connection, the events continue without gaps or duplicates.
 
         Args:
-            kinds: `written`, `taken`, `returned`, `replaced`, `expired`, `cancelled`, `claimed`,
-                `completed`, `failed`, `dead` or `ready`. Default: all.
+            kinds: `written`, `taken`, `returned`, `replaced`, `expired`, `cancelled`, `deleted`,
+                `claimed`, `completed`, `failed`, `dead` or `ready`. Default: all.
             start: `now` sends only new events. `oldest` first replays the retained ones, usually
                 the last 10 minutes. `all` first sends the existing tuples as `present`, then
                 `synced`, and then events. After a long interruption it starts over with
                 `restarted`: tuples that are not resent before `synced` are gone. The `position` of
                 an earlier subscription with the same template and kinds continues after it.
         """
+        check_scope(self)
         request = message("tuplet.v1.NotifyRequest")(
             space=self.name,
             template=template_of(template),
@@ -324,8 +373,8 @@ class Space(Grid):
             concurrency: how many handlers can run at the same time.
             claim_timeout: a handler that takes longer loses its job, which counts as a crash.
             max_errors, max_crashes: a job is dead after this many, by default 10 and 30. 0: never.
-            deadline: a job is stopped if it is not done this long after it was written.
-            on_dead: runs instead of the handler for a job that would be dead, and can undo its
+            deadline: a job ends early if it is not done this long after it was written.
+            on_dead: runs instead of the handler for a job that ends early, and can undo its
                 `claim.steps`. Give it to all workers of these jobs.
             on_failure: gets the exception and the claim of each failure. Default: logs a warning.
             batch: the handler gets a Batch of up to this many jobs. It returns None, or for each job
@@ -369,11 +418,18 @@ class Space(Grid):
         with self._writing(next(iter(tuples), ())) as trace:
             await self._call("Write", operation=new_id(), items=items, trace=trace, timeout=timeout)
 
-    async def _take(self, template: Any, wait: Seconds | None, **options: Any) -> Any:
-        """Takes or claims a StoredTuple. Returns None if there is no match in time."""
-        check_outside_transaction(self)
+    async def _take(self, template: Any, wait: Seconds | None, **options: Any) -> list[Any]:
+        """Takes or claims StoredTuples. Returns none if there is no match in time."""
+        check_scope(self)
         request = {"space": self.name, "template": template, **options}
-        return next(iter(await self._client._sessions.take(wait, **request)), None)
+        return await self._client._sessions.take(wait, **request)
+
+    async def _claim(
+        self, template: Sequence[Any], wait: Seconds | None, options: Any, **request: Any
+    ) -> list[Claim]:
+        found = await self._take(template_of(template), wait, claim_options=options, **request)
+        encoded = message("tuplet.v1.ClaimOptions")(**options)
+        return [Claim(self, each, encoded, template) for each in found]
 
     async def _settle(
         self, stored: Any, timeout: Seconds | None = None, **action: Any
@@ -383,11 +439,11 @@ class Space(Grid):
         return await error_in(self._send("Settle", timeout=timeout, **request))
 
     async def _change(self, change: dict[str, Any]) -> Any:
-        check_outside_transaction(self)
+        check_scope(self)
         return await self._commit({"changes": [change]})
 
     async def _change_in_turn(self, change: dict[str, Any], wait: Seconds | None) -> Any:
-        check_outside_transaction(self)
+        check_scope(self)
         answer = None
 
         async def commit(_result: None, transaction: dict[str, Any]) -> None:
@@ -426,7 +482,7 @@ class Space(Grid):
         return wait_queues_of(answer)
 
     async def _call(self, method: str, **request: Any) -> Any:
-        check_outside_transaction(self)
+        check_scope(self)
         return await self._send(method, **request)
 
     async def _send(self, method: str, **request: Any) -> Any:

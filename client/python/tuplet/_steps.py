@@ -5,15 +5,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote
 
 from ._awaiting import all_awaited
 from ._contract import TupletError
 from ._failure import failure_of
-from ._named import instances_as_records, records_as_instances
+from ._step_results import decode_result, encode_result
 from ._threads import resolved
-from ._values import plain, plain_tuple, value_of
+from ._values import plain_tuple
 
 if TYPE_CHECKING:
     from ._claim import Claim
@@ -35,11 +36,7 @@ class Steps:
 
     def __init__(self, stored: Any) -> None:
         self._stored = stored
-        self.earlier = {name: Step(False, None, self.key(name)) for name in stored.job.begun_steps}
-        for step in stored.job.steps:
-            tuples = [plain_tuple(each) for each in step.tuples] or None
-            result = decode_result(step.result) if step.HasField("result") else tuples
-            self.earlier[step.name] = Step(True, result, self.key(step.name))
+        self._done = {step.name: step for step in stored.job.steps}
         self.awaited = {
             step.name: step.wait_for for step in stored.job.steps if step.HasField("wait_for")
         }
@@ -49,10 +46,20 @@ class Steps:
         # The exceptions of steps that have failed, and have not succeeded since.
         self.failed: dict[str, BaseException] = {}
 
+    @cached_property
+    def earlier(self) -> dict[str, Step]:
+        begun = {name: Step(False, None, self.key(name)) for name in self._stored.job.begun_steps}
+        return begun | {name: Step(True, self.result(name), self.key(name)) for name in self._done}
+
+    def result(self, name: str) -> Any:
+        """What a finished step has returned, or the tuples that a wait has taken."""
+        step = self._done[name]
+        tuples = [plain_tuple(each) for each in step.tuples] or None
+        return decode_result(step.result) if step.HasField("result") else tuples
+
     def key(self, name: str) -> str:
-        # All SDKs make the same key.
-        written, quoted = self._stored.written_at.ToMilliseconds(), quote(name, safe="!*'()")
-        return f"{self._stored.original_id or self._stored.tuple_id}-{written}-{quoted}"
+        quoted = quote(name, safe="!*'()")
+        return f"{idempotency_key_of(self._stored)}-{quoted}"
 
     def begin(self, name: str) -> bool:
         """Returns whether the step must run. Raises an error if it cannot."""
@@ -60,7 +67,7 @@ class Steps:
             raise ValueError(f"a step name must have 1 to 200 characters, got {name!r}")
         if name in self.begun:
             raise ValueError(f"this handler has already run step {name!r}; use another name")
-        is_done = name in self.earlier and self.earlier[name].is_done
+        is_done = name in self._done
         if not is_done and self.failed and name not in self.failed:
             other, error = next(iter(self.failed.items()))
             raise TupletError(
@@ -71,19 +78,23 @@ class Steps:
         self.begun.add(name)
         return not is_done
 
+    def check_not_renamed(self, name: str, wait: dict[str, Any]) -> None:
+        """A renamed wait would wait again for the tuples that the job already has."""
+        for old, stored in self.awaited.items():
+            if self._done[old].tuples and old not in self.begun and wait == _fields_of(stored):
+                text = f"the job has already taken the tuples of wait {name!r}, as {old!r}"
+                self.failed[name] = TupletError("STEP_CHANGED", text, "Keep the old name.")
+                raise self.failed[name]
+
     async def finish(self) -> None:
         """Waits until the running steps have stored their results."""
         if self.running:
             await asyncio.wait(self.running, timeout=_FINISH_SECONDS)
 
 
-def encode_result(result: Any) -> Any:
-    """The message for what a step has returned, or None."""
-    return None if result is None else value_of(instances_as_records(result))
-
-
-def decode_result(value: Any) -> Any:
-    return None if value is None else records_as_instances(plain(value))
+def idempotency_key_of(stored: Any) -> str:
+    """All SDKs make the same key. The time changes when a job starts over."""
+    return f"{stored.original_id or stored.tuple_id}-{stored.written_at.ToMilliseconds()}"
 
 
 async def run_step(claims: Sequence[Claim], name: str, run: Any) -> list[Any]:
@@ -102,7 +113,7 @@ async def run_step(claims: Sequence[Claim], name: str, run: Any) -> list[Any]:
         except asyncio.CancelledError:
             await storing  # The step has had its effect.
             raise
-    return [results[each] if each in results else each.steps[name].result for each in claims]
+    return [results[each] if each in results else each._steps.result(name) for each in claims]
 
 
 async def run_transaction(claim: Claim, name: str, run: Callable[[], Awaitable[Any]]) -> Any:
@@ -110,7 +121,7 @@ async def run_transaction(claim: Claim, name: str, run: Callable[[], Awaitable[A
     is_due = claim._begin_step(name)
     await check_stored(claim, name, None)
     if not is_due:
-        return claim.steps[name].result
+        return claim._steps.result(name)
     try:
         with _running([claim], name), claim._span(name):
             result = await run()
@@ -147,7 +158,7 @@ async def check_stored(claim: Claim, name: str, wait: dict[str, Any] | None) -> 
     If they differ, the server decides (semantics 5.34).
     """
     stored = claim._steps.awaited.get(name)
-    if wait == (stored and {field.name: value for field, value in stored.ListFields()}):
+    if wait == (stored and _fields_of(stored)):
         return
     try:
         await claim._continue(step={"name": name, "wait_for": wait})
@@ -156,9 +167,14 @@ async def check_stored(claim: Claim, name: str, wait: dict[str, Any] | None) -> 
         raise
 
 
+def _fields_of(wait: Any) -> dict[str, Any]:
+    return {field.name: value for field, value in wait.ListFields()}
+
+
 async def _call(claims: list[Claim], name: str, run: Any) -> Sequence[Any]:
     first = claims[0]
-    if not first.ending and (first._options.can_end or first._options.HasField("deadline")):
+    # A step in doubt may have had its effect, so the job must not be dropped from now on.
+    if not first.ending:
         await _all(claim._continue(begin=name) for claim in claims)
     for claim in claims:
         claim._check()

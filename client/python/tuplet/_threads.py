@@ -11,7 +11,7 @@ from concurrent.futures import Future
 from queue import SimpleQueue
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from ._failure import Discarded
+from ._failure import Discarded, Suspended
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -108,7 +108,7 @@ def block(start: Callable[[Any], Future[Any]], method: Any, /, *args: Any, **opt
         for result, context, call in iter(calls.get, None):
             try:
                 result.set_result(context.run(guarded, *call))
-            except (Exception, Discarded) as error:
+            except (Exception, Discarded, Suspended) as error:
                 result.set_exception(error)
         return running.result()
     finally:

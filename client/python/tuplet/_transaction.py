@@ -6,21 +6,23 @@ import asyncio
 import math
 import random
 import time
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from contextvars import ContextVar
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from ._awaiting import all_awaited, must_await
 from ._contract import TupletError
 from ._failure import Discarded
-from ._grid import Queries, delete_of, increment_of, put_of
+from ._grid import Queries, delete_of, increment_of, put_of, update_of
+from ._lost_edits import LostEdits
+from ._scopes import current_transaction
 from ._threads import block_in, blocking, resolved
 from ._values import (
     Field,
     Fields,
     Seconds,
     duration_of,
+    first_of,
     max_of,
     order_of,
     plain_tuple,
@@ -40,8 +42,8 @@ _IDS_PER_MS = 1_024
 _ANSWER_MAX = 1_000
 # The leader plans all earlier takes again for each read, so more would only time out.
 _TAKEN_MAX = 10_000
-# The transaction whose function has called the current code.
-_current: ContextVar[Transaction | None] = ContextVar("transaction", default=None)
+# A run can have more checks than one request, so they are confirmed in groups of this many.
+_CHECKS_AT_ONCE = 100
 
 
 @must_await
@@ -61,9 +63,13 @@ class Transaction(Queries):
         # By the position of a change that can fail: its template or tuple.
         self._conditions: dict[int, Sequence[Any]] = {}
         self._claims: list[Claim | SyncClaim] = []
+        # By its `id`: each tuple that was read or taken, and its StoredTuple.
+        self._found: dict[int, tuple[Fields, Any]] = {}
+        self._cancelled: set[int] = set()
+        self._edits = LostEdits()
         # One read runs after the other, so that two takes do not find the same tuple.
         self._reading = asyncio.Lock()
-        self._is_open = True
+        self._is_running = True
         # Stays set, so the run is discarded even if its function catches a BaseException.
         self._discarded: Discarded | None = None
 
@@ -80,7 +86,7 @@ class Transaction(Queries):
         answer = await self._call("Read", limit=1, will_wait=True, **search)
         if not answer.found:
             self._discard(_missing(template, answer.place))
-        return plain_tuple(answer.found[0].tuple, template)
+        return self._decode(answer.found[0], template)
 
     async def read_if_exists(
         self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
@@ -129,10 +135,30 @@ class Transaction(Queries):
             raise TupletError("REQUEST_INVALID", text, "Read first.")
         self._discard(TupletError("TUPLE_MISSING", "nothing has changed that the transaction read"))
 
+    async def cancel(self, template: Sequence[Any] | Fields, *, reason: str = "") -> int:
+        """Cancels up to 1,000 matching jobs at the commit, and returns their number.
+
+        Jobs that are already ending do not count, so of several transactions only one gets a job.
+        Instead of a template, you can pass a tuple that this run has read. See `Space.cancel`.
+        """
+        self._check()
+        if known := self._stored(template):
+            jobs = [known]
+        else:
+            request = {"template": template_of(template), "limit": max_of(None)}
+            jobs = (await self._call("Read", **request)).found
+        ids = {one.tuple_id for one in jobs if one.job.replaced or not one.job.HasField("ending")}
+        ids -= self._cancelled
+        for each in sorted(ids):
+            self._add({"cancel": {"tuple_id": each, "reason": reason[:500]}})
+        self._cancelled |= ids
+        return len(ids)
+
     def write(self, fields: Fields, *, lease: Seconds | None = None, delay: Seconds = 0) -> None:
         """Adds a tuple. If another one has its unique key, the transaction raises KEY_EXISTS."""
         times = {"lease": duration_of(lease), "delay": duration_of(delay or None)}
         self._add({"write": {"tuple": tuple_of(fields), **times}}, fields)
+        self._edits.on_written(fields)
 
     def write_many(
         self, tuples: Iterable[Fields], *, lease: Seconds | None = None, delay: Seconds = 0
@@ -151,9 +177,18 @@ class Transaction(Queries):
     ) -> None:
         """See `Space.put`."""
         self._add(put_of(fields, lease, delay, max_delay))
+        self._edits.on_written(fields)
+
+    def update(
+        self, template: Sequence[Any], values: Mapping[Any, Any] | None = None, /, **named: Any
+    ) -> None:
+        """See `Space.update`. If no tuple matches at the commit, raises CONDITION_FAILED there."""
+        values = {**(values or {}), **named}
+        self._add(update_of(template, values), template)
+        self._edits.on_updated(first_of(template), values)
 
     def delete(self, tag: Any, key: Any) -> None:
-        """See `Space.delete`."""
+        """Removes the tuple with this key, and lets no job clean up: see `Space.delete`."""
         self._add(delete_of(tag, key))
 
     def increment(
@@ -181,6 +216,20 @@ class Transaction(Queries):
             self._conditions[len(self._changes)] = condition
         self._changes.append(change)
 
+    def _decode(self, stored: Any, source: object) -> Fields:
+        fields = self._note(stored, source)
+        self._edits.on_read(fields)
+        return fields
+
+    def _note(self, stored: Any, source: object) -> Fields:
+        fields = plain_tuple(stored.tuple, source)
+        self._found[id(fields)] = fields, stored
+        return fields
+
+    def _stored(self, value: object) -> Any:
+        """The StoredTuple of an object that this run has returned, or else None."""
+        return self._found.get(id(value), (None, None))[1]
+
     async def _take(
         self, template: Sequence[Any], least: int, limit: int | None, order: Any
     ) -> list[Fields]:
@@ -195,7 +244,7 @@ class Transaction(Queries):
                 self._add({"take": answer.check})
             elif lacking:
                 self._discard(_missing(template, answer.place))
-            taken += [plain_tuple(each.tuple, template) for each in answer.found]
+            taken += [self._note(each, template) for each in answer.found]
             if len(taken) > _TAKEN_MAX:
                 text = f"more than {_TAKEN_MAX} tuples match"
                 raise TupletError("REQUEST_TOO_LARGE", text, "Pass a limit.")
@@ -205,10 +254,11 @@ class Transaction(Queries):
     async def _call(self, method: str, **request: Any) -> Any:
         async with self._reading:
             self._check()
-            transaction = {**self._header, "changes": self._changes}
+            transaction = {**self._header, "changes": self._changes, "checks": self._checks}
             try:
                 answer = await self._space._send(method, transaction=transaction, **request)
             except TupletError as error:
+                self._check()
                 if error.reason == "CONFLICT":
                     self._discard(error)
                 raise
@@ -220,7 +270,7 @@ class Transaction(Queries):
     def _check(self) -> None:
         if self._discarded:
             raise self._discarded
-        if not self._is_open:
+        if not self._is_running:
             text = "the transaction has ended"
             raise TupletError("REQUEST_INVALID", text, "Use `tx` only in its function.")
 
@@ -230,7 +280,7 @@ class Transaction(Queries):
 
     async def _run(self, function: Callable[[Transaction], Any]) -> tuple[Any, Exception | None]:
         """Returns the result of the function, or its exception."""
-        before = _current.set(self)
+        before = current_transaction.set(self)
         try:
             async with all_awaited():
                 result = await resolved(function(self))
@@ -238,17 +288,20 @@ class Transaction(Queries):
                 text = "the function has returned while a read of `tx` was running"
                 raise TupletError("REQUEST_INVALID", text, "Await each read.")
             return result, None
-        except Exception as error:
-            return None, error
         except BaseException as error:
+            was_discarded = self._discarded is not None
+            # `gather` leaves its other tasks running.
+            self._discarded = self._discarded or Discarded(None)
+            if isinstance(error, Exception):
+                return None, error
             # A TaskGroup raises Discarded inside a group.
             is_exit = isinstance(error, (asyncio.CancelledError, KeyboardInterrupt, SystemExit))
-            if is_exit or not self._discarded:
+            if is_exit or not was_discarded:
                 raise
             return None, None
         finally:
-            self._is_open = False
-            _current.reset(before)
+            self._is_running = False
+            current_transaction.reset(before)
 
     async def _commit(
         self, send: Callable[[Any], Awaitable[Any]], first_change: int
@@ -264,6 +317,7 @@ class Transaction(Queries):
             raise
         for claim in self._claims:
             claim._completed_elsewhere()
+        self._edits.warn()
         return None
 
 
@@ -295,17 +349,22 @@ async def transact(
     """
     if not callable(function):
         raise TypeError(f"a transaction must be a function, got {function!r}")
-    header = {"id": int(time.time() * 1_000) * _IDS_PER_MS + random.randrange(_IDS_PER_MS)}
+    number = int(time.time() * 1_000) * _IDS_PER_MS + random.randrange(_IDS_PER_MS)
+    header: dict[str, Any] = {"id": number}
     began, conflicts = time.monotonic(), 0
     until = math.inf if wait is None else began + seconds_of(wait)
+    conflict, longest = None, 0.0
     while True:
-        tx = Transaction(space, {**header, "conflicts": conflicts, "place": place})
+        longest_run = duration_of(longest if conflicts else None)
+        header.update(conflicts=conflicts, place=place, longest_run=longest_run)
+        tx, started = Transaction(space, {**header}), time.monotonic()
         result, failure = await tx._run(function)
+        longest = max(longest, time.monotonic() - started)
         why, reads = tx._discarded and tx._discarded.why, {**tx._header, "checks": tx._checks}
         could_wait = False
         try:
             if not why and failure is not None:
-                await space._commit(reads)  # Inconsistent reads can have caused the exception.
+                await _confirm(space, reads)  # Inconsistent reads can have caused the exception.
             elif not why and commit:
                 sent = time.monotonic()
                 try:
@@ -324,30 +383,40 @@ async def transact(
                     await leave(turn)
                 left = None if until == math.inf else max(0, until - time.monotonic())
                 await space._commit({**reads, **turn}, await_conflict=True, wait=left)
+            else:
+                # This ends the run's reads. The error names the record that has changed.
+                await _confirm(space, {**reads, "place": b""})
             raise why
         except TupletError as error:
             if error.reason != "CONFLICT":
-                raise
-            conflicts += 1
+                failure = error
+                break
+            conflict, conflicts = error, conflicts + 1
             if could_wait:
                 began, conflicts = time.monotonic(), 0
             elif time.monotonic() - began > space._client._timeout:
-                text = f"the transaction has timed out after {conflicts} conflicts: {error.message}"
-                fix = "Read less, make the function faster, or use tx.increment for a busy record."
-                raise TupletError("CONFLICT", text, fix) from None
+                raise _keeps_conflicting(conflicts, error) from None
+    is_late = isinstance(failure, TupletError) and failure.reason == "DEADLINE" and failure.definite
+    if is_late and conflict and conflicts:
+        raise _keeps_conflicting(conflicts, conflict) from failure
     if failure is not None:
         raise failure
     return result
 
 
-def check_outside_transaction(space: Space) -> None:
-    """A call of the space would be repeated with each run, and would not be protected."""
-    tx = _current.get()
-    if tx and tx._is_open and (tx._space._client, tx._space.name) == (space._client, space.name):
-        text = "the space was called inside a transaction, but the call would not be a part of it"
-        raise TupletError(
-            "REQUEST_INVALID", text, "Use `tx`, or move the call out of the function."
-        )
+async def _confirm(space: Space, reads: dict[str, Any]) -> None:
+    """Raises CONFLICT unless all reads of a run were valid at one instant."""
+    checks = reads["checks"]
+    while len(checks) > _CHECKS_AT_ONCE:
+        await space._commit({**reads, "place": b"", "checks": checks[:_CHECKS_AT_ONCE]})
+        checks = checks[_CHECKS_AT_ONCE:]
+    await space._commit({**reads, "checks": checks})
+
+
+def _keeps_conflicting(conflicts: int, last: TupletError) -> TupletError:
+    text = f"the transaction has timed out after {conflicts} conflicts: {last.message}"
+    fix = "Read less, make the function faster, or use tx.increment for a busy record."
+    return TupletError("CONFLICT", text, fix)
 
 
 class SyncTransaction:
@@ -358,6 +427,7 @@ class SyncTransaction:
         self._block = partial(block_in, tx._loop)
         self.write, self.write_many, self.put = tx.write, tx.write_many, tx.put
         self.delete, self.increment, self.complete = tx.delete, tx.increment, tx.complete
+        self.update = tx.update
 
     get = blocking(Transaction.get)
     get_many = blocking(Transaction.get_many)
@@ -371,6 +441,7 @@ class SyncTransaction:
     take = blocking(Transaction.take)
     take_if_exists = blocking(Transaction.take_if_exists)
     take_many = blocking(Transaction.take_many)
+    cancel = blocking(Transaction.cancel)
     retry = blocking(Transaction.retry)
 
 

@@ -7,7 +7,17 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, Union
 
 from ._contract import message, number
-from ._named import KINDS, Where, as_fields, as_instance, is_type, path_of, tag_of, type_of
+from ._named import (
+    KINDS,
+    Where,
+    as_fields,
+    as_instance,
+    class_of,
+    is_type,
+    path_of,
+    tag_of,
+    type_of,
+)
 
 Matcher = message("tuplet.v1.Matcher")
 Template = message("tuplet.v1.Template")
@@ -121,7 +131,7 @@ def shown(tuple_id: int, fields: Fields) -> str:
 
 def first_of(fields: Fields) -> Any:
     """The tag of a tuple, or None if it is empty."""
-    return next(iter(fields), None) if isinstance(fields, Sequence) else tag_of(type(fields))
+    return next(iter(fields), None) if isinstance(fields, Sequence) else tag_of(class_of(fields))
 
 
 def plain_tuple(message: Any, source: object = None) -> Fields:

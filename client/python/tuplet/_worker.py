@@ -14,9 +14,18 @@ from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any
 
 from ._awaiting import all_awaited
-from ._claim import Batch, Claim, SyncBatch, SyncClaim, whole
+from ._claim import Batch, Claim, SyncBatch, SyncClaim, finished, whole
 from ._contract import CONTINUING, FULL, TupletError, log
-from ._failure import POSTPONE_SECONDS, Failure, Postponed, Suspended, cause_of, failure_of
+from ._failure import (
+    POSTPONE_SECONDS,
+    Failure,
+    Postponed,
+    Suspended,
+    cause_of,
+    failure_of,
+    warn_of_suspension,
+)
+from ._scopes import current_handler
 from ._stream import WorkStream, key_of
 from ._threads import guarded, resolved
 from ._values import duration_of, is_tuple, shown
@@ -140,7 +149,10 @@ class Worker:
         outcome = claim._postponed or outcome
         error = outcome if isinstance(outcome, BaseException) else None
         reason = error.reason if isinstance(error, TupletError) else ""
-        if claim._has_ended:
+        if claim._is_suspended:
+            if not isinstance(error, (Suspended, asyncio.CancelledError)):
+                warn_of_suspension("has returned" if error is None else "has raised another error")
+        elif claim._has_ended:
             if error is not None and not isinstance(error, Suspended) and not claim.lost:
                 self._report(error, claim)
             elif isinstance(outcome, list) and outcome and all(map(is_tuple, outcome)):
@@ -217,14 +229,19 @@ class _Run:
             self._worker._loop.call_soon(_raise, outcomes)  # This ends the program.
 
     def interrupt(self, _: object = None) -> None:
-        """Cancels the handler if none of its jobs continues. After a stop, its steps finish first."""
+        """Cancels the handler if none of its jobs continues. After a cancel, its steps finish first."""
         if not any(each._can_store for each in self.claims):
             self._worker._loop.call_later(_HANG_SECONDS, self._abandon)
         if steps := [one for each in self.claims if each._can_store for one in each._steps.running]:
-            steps[0].remove_done_callback(self.interrupt)  # Each job of a batch can be stopped.
+            steps[0].remove_done_callback(self.interrupt)  # Each job of a batch can be cancelled.
             steps[0].add_done_callback(self.interrupt)
         elif self._task and all(each.lost or each._has_ended for each in self.claims):
             self._task.cancel()
+
+    def check_not_suspended(self) -> None:
+        """Tasks that outlive the handler may serve other jobs, so they can call the space again."""
+        if not self._has_ended:
+            self.claims[0]._check_not_suspended()
 
     def before_end(self, claim: Claim) -> None:
         """A handler that ends its last claim itself keeps its slot."""
@@ -241,6 +258,7 @@ class _Run:
         """Calls the handler, and returns the results or the exception of each job."""
         worker, claims, first = self._worker, self.claims, self.claims[0]
         _current.set(worker)
+        current_handler.set(self)
         handler = worker._on_dead if first.ending else worker._handler
         is_batch = worker._options.batch and not first.ending
         with first._span() if len(claims) == 1 else nullcontext():
@@ -254,14 +272,14 @@ class _Run:
                 self._task = asyncio.current_task()
                 if any(each.lost for each in claims):
                     self.interrupt()
-            results = await _finished(results)
+            results = await finished(results)
             if not is_batch or results is None:
                 return [results] * len(claims)
             if not isinstance(results, (list, tuple)) or len(results) != len(claims):
                 raise TypeError(f"return a list with an outcome for each of the {len(claims)} jobs")
             if any(map(inspect.isawaitable, results)):
                 self._task = asyncio.current_task()
-                return await asyncio.gather(*map(_finished, results), return_exceptions=True)
+                return await asyncio.gather(*map(finished, results), return_exceptions=True)
             return list(results)
 
     def _abandon(self) -> None:
@@ -284,12 +302,6 @@ class _Run:
 
 def _raise(error: BaseException) -> None:
     raise error
-
-
-async def _finished(results: Any) -> Any:
-    if isinstance(results := await resolved(results), AsyncIterator):
-        return [each async for each in results]
-    return whole(results)
 
 
 def _warn(error: BaseException, claim: Claim) -> None:

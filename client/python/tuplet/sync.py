@@ -85,6 +85,7 @@ class Space(_Blocking):
     get = blocking(tuplet.Space.get)
     get_many = blocking(tuplet.Space.get_many)
     delete = blocking(tuplet.Space.delete)
+    update = blocking(tuplet.Space.update)
     increment = blocking(tuplet.Space.increment)
     read_page = blocking(tuplet.Space.read_page)
     sum = blocking(tuplet.Space.sum)
@@ -100,6 +101,9 @@ class Space(_Blocking):
     def claim(self, template: Sequence[Any], **options: Any) -> Claim | None:
         claim = self._block(self._inner.claim, template, **options)
         return Claim(claim) if claim else None
+
+    def claim_many(self, template: Sequence[Any], **options: Any) -> list[Claim]:
+        return [Claim(each) for each in self._block(self._inner.claim_many, template, **options)]
 
     def notify(self, template: Sequence[Any] = (...,), **options: Any) -> "Subscription":
         return Subscription(self._client, self._block(self._inner.notify, template, **options))
@@ -156,7 +160,6 @@ class Admin(_Blocking):
 
 
 class Jobs(_Blocking):
-    stop = blocking(_jobs.Jobs.stop)
     redrive = blocking(_jobs.Jobs.redrive)
     history = blocking(_jobs.Jobs.history)
     remove_history = blocking(_jobs.Jobs.remove_history)

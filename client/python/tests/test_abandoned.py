@@ -1,0 +1,146 @@
+"""How a discarded run and the handler of a waiting job end (decision 0034)."""
+
+import asyncio
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import pytest
+
+import tuplet.sync
+
+
+async def test_failed_runs_leak_no_limiter_and_end_their_other_tasks(space):
+    limiter, caught = asyncio.Semaphore(8), []
+
+    async def price(tx, item):
+        async with limiter:
+            try:
+                found = await tx.get("item", item)
+            except Exception as error:
+                caught.append(error)
+            if found is None:
+                raise LookupError("unknown item")
+            return found[2]
+
+    def check_out(items):
+        return space.transact(lambda tx: asyncio.gather(*(price(tx, each) for each in items)))
+
+    await space.define("item", key=1, unique=True)
+    await space.write_many([("item", n, 5) for n in range(11)])
+    for _ in range(10):
+        with pytest.raises(LookupError):
+            await check_out([999, *range(11)])
+    assert await asyncio.wait_for(check_out([1, 2]), 30) == [5, 5]
+    assert caught == []
+
+
+def test_the_threads_of_a_discarded_run_end(server, create_space):
+    ends = []
+
+    def late(tx, waits):
+        waits.wait()
+        for call in (tx.count, lambda: tx.write(("ticket",))):
+            try:
+                call()
+            except BaseException as error:
+                ends.append(isinstance(error, Exception))
+
+    def sell(tx):
+        with ThreadPoolExecutor() as threads:
+            threads.submit(late, tx, waits := threading.Event())
+            try:
+                tx.take(("seat",))
+            finally:
+                waits.set()
+
+    with tuplet.sync.connect(server) as client:
+        with pytest.raises(tuplet.TupletError, match="TUPLE_MISSING"):
+            client.space(create_space()).transact(sell, wait=0)
+    assert ends == [False, False]
+
+
+async def _run_job(space, handler):
+    """Runs a handler until it returns `done`, and returns all tuples. No attempt may fail."""
+    failures = []
+    await space.write(("job",))
+    async with space.worker(("job",), handler, on_failure=lambda e, _: failures.append(e)):
+        assert await space.take(("done",), wait=30)
+    assert failures == []
+    return await space.read_many((...,))
+
+
+async def test_a_waiting_job_frees_its_limiter_without_a_warning(space, logged):
+    limiter = asyncio.Semaphore(1)
+
+    async def handle(claim):
+        async with limiter:
+            try:
+                await claim.sleep("nap", 0.01)
+            finally:
+                await asyncio.sleep(0.01)
+        return [("done",)]
+
+    assert (await _run_job(space, handle), logged()) == ([], "")
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="TaskGroup needs Python 3.11")
+async def test_other_tasks_of_a_waiting_job_get_no_ordinary_error(space, logged):
+    async def beat(claim):
+        while not claim.steps:
+            try:
+                await claim.extend(60)
+            except Exception:
+                await space.write(("refund",))
+            await asyncio.sleep(0)
+
+    async def handle(claim):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(beat(claim))
+            group.create_task(claim.sleep("nap", 0.01))
+        return [("done",)]
+
+    assert (await _run_job(space, handle), logged()) == ([], "")
+
+
+async def test_a_handler_that_swallows_its_wait_has_no_results(space, logged):
+    async def handle(claim):
+        try:
+            await claim.sleep("nap", 0.01)
+        except BaseException:
+            return [("refund",)]
+        return [("done",)]
+
+    assert await _run_job(space, handle) == []
+    assert "a handler has returned after its job began to wait" in logged()
+
+
+def test_a_plain_handler_can_call_nothing_after_its_wait(server, create_space, logged):
+    passed = []
+
+    def handle(claim):
+        try:
+            claim.sleep("nap", 0.01)
+        except BaseException:
+            for call in (
+                lambda: space.write(("refund",)),
+                lambda: space.take(("never",)),
+                lambda: space.transact(lambda tx: tx.write(("refund",))),
+                lambda: claim.step("refund", passed.append),
+                lambda: claim.fail("no payment"),
+            ):
+                with suppress(BaseException):
+                    with suppress(Exception):
+                        call()
+                    passed.append(call)
+            raise
+        return [("done", claim.failures)]
+
+    with tuplet.sync.connect(server) as client:
+        space = client.space(create_space())
+        space.write(("job",))
+        with space.worker(("job",), handle):
+            assert space.take(("done", int), wait=30) == ("done", 0)
+        assert (space.count(), passed) == (0, [])
+    assert "a handler has called the claim or the space" in logged()

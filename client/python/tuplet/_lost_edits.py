@@ -1,0 +1,59 @@
+"""Finds a habit from ORMs: a transaction changes a tuple that it has read, and does not put it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from ._contract import warn_once
+from ._named import fields_by_name, is_type
+from ._values import Field, Fields, first_of
+
+
+class LostEdits:
+    """The tuples of one run."""
+
+    def __init__(self) -> None:
+        # By its `id`: each tuple that was read, and a copy as it was read or last written.
+        self._copies: dict[int, tuple[Fields, Mapping[Field, Any]]] = {}
+        # The tags and fields of the tuples that the run has built and written, and of its updates.
+        self._stored: list[tuple[Any, Mapping[Field, Any]]] = []
+
+    def on_read(self, fields: Fields) -> None:
+        self._copies[id(fields)] = fields, _copy(_values(fields))
+
+    def on_written(self, fields: Fields) -> None:
+        if id(fields) in self._copies:
+            self.on_read(fields)
+        else:
+            self.on_updated(first_of(fields), _values(fields))
+
+    def on_updated(self, tag: Any, values: Mapping[Field, Any]) -> None:
+        if self._copies:
+            self._stored.append((tag, _copy(values)))
+
+    def warn(self) -> None:
+        """This is not an error, because the program may have changed the object for its own use."""
+        for fields, copy in self._copies.values():
+            tag = first_of(fields)
+            for name, value in _values(fields).items():
+                others = (values for its_tag, values in self._stored if its_tag == tag)
+                if not _has(copy, name, value) and not any(_has(x, name, value) for x in others):
+                    field = f"field {name} of tag {tag!r}"
+                    warn_once(f"a transaction has changed {field}; to store that, call tx.put")
+
+
+def _values(fields: Fields) -> Mapping[Any, Any]:
+    return fields_by_name(fields) if is_type(type(fields)) else dict(enumerate(fields))
+
+
+def _has(values: Mapping[Field, Any], name: Field, value: Any) -> bool:
+    # NaN is not equal to itself.
+    return name in values and (values[name] is value or values[name] == value)
+
+
+def _copy(value: Any) -> Any:
+    """Copies lists and dicts. All other values are immutable."""
+    if isinstance(value, dict):
+        return {key: _copy(each) for key, each in value.items()}
+    return [_copy(each) for each in value] if isinstance(value, list) else value
