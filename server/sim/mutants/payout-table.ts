@@ -34,7 +34,7 @@ export const payoutMutants: readonly Mutant[] = [
   one(
     'a transaction cancels a job that is already ending',
     `${partition}/transactions/plan.js`,
-    '!isCancellable(jobs.of(row))',
+    '!isCancellable(currentJob(this.#state, row))',
     'false',
   ),
   one('a job that starts over keeps its idempotency key', life, 'rows.setWrittenAt(row, ', '(0, '),

@@ -62,7 +62,7 @@ function checkContent({ books, record }: ShopAtRest, { tuple }: Claimed): void {
   if (written === undefined || Buffer.compare(written.bytes, tuple.bytes) !== 0)
     record.say('content', `tuple ${tuple.id} was claimed with bytes that no client has written`);
   // A run that finishes with its old tuple has the trace of the newer put.
-  else if (written.trace !== tuple.trace && !tuple.job?.isReplaced)
+  else if (written.trace !== tuple.trace && !tuple.job?.restartMs && !tuple.job?.endingReason)
     record.say('content', `tuple ${tuple.id} has the trace ${tuple.trace}, not ${written.trace}`);
 }
 

@@ -142,7 +142,7 @@ export class Payouts {
   /** Semantics 15.12: cancels a job, and refunds its fee in the same commit. */
   async #withdraw(key: number): Promise<void> {
     const { job, reads } = await this.#read(key);
-    if (job === undefined || (job.job?.endingReason !== undefined && !job.job.isReplaced)) return;
+    if (job === undefined || (job.job?.endingReason !== undefined && !job.job.restartMs)) return;
     await this.#clients.pause(50);
     const cancel = { kind: 'cancel', job: job.id, reason: 'withdrawn' } as const;
     await this.#commit([cancel, entryOf('fee', job)], reads);

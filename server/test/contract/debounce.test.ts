@@ -49,7 +49,8 @@ for (const end of ['complete', 'fail', 'release'] as const)
     for (const name of ['newer', 'newest']) await space.put(['index', 'a', name], now);
     const running = await space.get('index', 'a');
     t.deepEqual(running, ['index', 'a', 'newest']);
-    t.like(metaOf(running), { state: 'claimed', job: { replaced: true } });
+    t.like(metaOf(running), { state: 'claimed' });
+    t.truthy(metaOf(running)?.job?.restartsAt);
     t.is(await space.takeIfExists(page), undefined);
     if (end === 'complete') await old.complete([['done']]);
     else await (end === 'fail' ? old.fail('no luck', { retry: false }) : old.release());

@@ -298,6 +298,8 @@ class Driver {
   async #cancelAndWrite(number: number, version: Version): Promise<Affected> {
     const [job] = this.model.matches(version);
     if (!this.model.settings.isUnique || job === undefined || !isCancellable(job)) return undefined;
+    // The commit would wait until the job has started over.
+    if (job.restart !== undefined) return undefined;
     await this.#space.transact(async (tx) => {
       equal(await tx.cancel(versionsOf(job)), 1);
       tx.write(
@@ -448,7 +450,8 @@ class Driver {
     await this.#read();
     const hasEnded = (one: Job): boolean => {
       const meta = this.#meta(one);
-      const hasRestarted = one.restart !== undefined && !meta?.job?.replaced;
+      const isSameRun = meta?.job?.steps.some(({ name }) => name === 'tuplet/input');
+      const hasRestarted = one.restart !== undefined && !isSameRun;
       return meta === undefined || meta.state === 'dead' || hasRestarted;
     };
     const allowed = model.takeable(tenant, model.jobs.filter(hasEnded));

@@ -22,7 +22,7 @@ export interface Job extends Version {
   writtenMs: number;
   leaseEndMs: number;
   /** After a debounced put: how it starts over when it has ended. */
-  restart?: { readonly sinceMs: number; readonly dueMs: number } | undefined;
+  restart?: { readonly sinceMs: number; readonly dueMs: number; isCancelled?: true } | undefined;
   /** After a debounced put: the contents that its run has begun with. */
   input?: Job | undefined;
   wasDebounced?: boolean;
@@ -83,12 +83,14 @@ function mustFinish(job: Job): boolean {
 
 /** Semantics 5.27. */
 function hasNothingToUndo(job: Job): boolean {
-  return job.ending === 'cancelled' && !job.hadOnDead && !hasSteps(job);
+  return (
+    (job.ending === 'cancelled' || job.restart !== undefined) && !job.hadOnDead && !hasSteps(job)
+  );
 }
 
 /** Semantics 15.12. */
 export function isCancellable({ ending, restart }: Job): boolean {
-  return ending === undefined || restart !== undefined;
+  return ending === undefined || (restart !== undefined && !restart.isCancelled);
 }
 
 /** Semantics 15.6: whether a write or a put of its key waits until it has gone. */
@@ -456,7 +458,9 @@ export class Model {
     if (job.restart === undefined) this.#remove(job, outcome);
     else {
       this.history.push(`${job.number} ${outcome}`);
-      Object.assign(job, fresh(job.restart.sinceMs, job.restart.dueMs));
+      const { sinceMs, dueMs, isCancelled } = job.restart;
+      Object.assign(job, fresh(sinceMs, dueMs));
+      if (isCancelled) this.#end(job, 'cancelled');
     }
   }
 
@@ -518,7 +522,8 @@ export class Model {
 
   /** Ends a job, and the run that was to follow it. */
   #interrupt(job: Job, cause: 'cancelled' | 'expired'): void {
-    job.restart = undefined;
+    job.restart =
+      job.restart && cause === 'cancelled' ? { ...job.restart, isCancelled: true } : undefined;
     this.#end(job, cause);
   }
 

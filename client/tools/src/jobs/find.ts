@@ -96,7 +96,7 @@ export type Action = 'redrive' | 'cancel' | 'delete';
 
 /** False if the job is already ending, and no other run follows. */
 export function isCancellable(job: TupleMeta['job']): boolean {
-  return job?.ending === undefined || job.replaced === true;
+  return job?.ending === undefined || job.restartsAt !== undefined;
 }
 
 /** Retries, cancels or deletes these tuples, and returns how many. A tuple that has changed is not retried. */

@@ -19,7 +19,7 @@ import { encodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import { packRecord } from '../../node/storage/file-store.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '21 152e4a621d9935da';
+const pinned = '21 df19fc326b2113c3';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {

@@ -87,9 +87,9 @@ export function partOf(
   checks?: Partial<Checks>,
   space = 1 as SpaceId,
 ): Part {
-  const plan = new Plan(state, space);
-  for (const change of numbered(changes)) plan.add(change);
   const nothing = { since: state.appliedIndex, tuples: [], absent: [], templates: [] };
+  const plan = new Plan(state, space, false, () => [{ ...nothing, ...checks }]);
+  for (const change of numbered(changes)) plan.add(change);
   return {
     space,
     changes: numbered(changes),

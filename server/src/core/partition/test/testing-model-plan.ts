@@ -49,7 +49,7 @@ export function mayNeedCleanup(tuple: ModelTuple): boolean {
 }
 
 export function isCancellable({ ending, restart }: ModelTuple): boolean {
-  return ending === undefined || restart !== undefined;
+  return ending === undefined || (restart !== undefined && restart.cancels === undefined);
 }
 
 export function isExpired(tuple: ModelTuple, nowMs: number): boolean {
@@ -118,7 +118,8 @@ function addChange(model: StateModel, plan: ModelPlan, change: PartChange): bool
   }
   if (!isPresent(model, tuple) || tuple.space !== plan.space) return false;
   const earlier = plan.effects.find((effect) => effect.tuple === tuple.id);
-  const effect = effectOn(tuple, change, earlier, model.timestampMs);
+  const isRead = plan.readTuples.includes(tuple.id) || plan.templates.length > 0;
+  const effect = effectOn(tuple, change, earlier, isRead, model.timestampMs);
   if (effect === undefined) return false;
   if (earlier !== undefined) Object.assign(earlier, effect);
   else plan.effects.push({ kind: 'none', tuple: tuple.id, contents: undefined, ...effect });
@@ -130,6 +131,7 @@ function effectOn(
   tuple: ModelTuple,
   { action }: PartChange,
   earlier: Effect | undefined,
+  isRead: boolean,
   nowMs: number,
 ): Partial<Effect> | undefined {
   const { state, ending, restart, leaseEndMs = Infinity } = tuple;
@@ -137,14 +139,16 @@ function effectOn(
   const isBusy = state === 'claimed' && !isOwn;
   switch (action.kind) {
     case 'write':
-      if (earlier?.cancels) return { kind: 'debounce', contents: action.tuple };
+      if (earlier?.cancels)
+        return restart ? undefined : { kind: 'debounce', contents: action.tuple };
       if (!earlier?.completes) return undefined;
       // A debounced put wins over the result of the run.
       return restart ? {} : { kind: 'rewrite', contents: action.tuple };
     case 'put': {
       if (action.restarts)
         return { kind: 'debounce', contents: action.tuple, delayMsMax: action.delayMsMax };
-      const isLeaving = ending !== undefined && !restart && state !== 'dead' && !isOwn;
+      if (isOwn && restart && !isRead) return {};
+      const isLeaving = !isCancellable(tuple) && state !== 'dead' && !isOwn;
       return isBusy || isLeaving || earlier?.cancels
         ? undefined
         : { kind: 'put', contents: action.tuple };

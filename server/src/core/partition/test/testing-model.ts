@@ -102,7 +102,7 @@ export interface ModelTuple {
   /** Whether the worker of its last claim can end it. */
   canEnd: boolean;
   /** Set if it starts over when this run has ended. */
-  restart: { sinceMs: TimestampMs; dueMs: number } | undefined;
+  restart: { sinceMs: TimestampMs; dueMs: number; cancels?: string } | undefined;
 }
 
 interface ModelOperation {
@@ -248,7 +248,7 @@ export class StateModel {
       steps,
       ...(ending && { endingReason: ending.reason, cause: ending.cause }),
       ...(tuple.canEnd && { canEnd: true }),
-      ...(tuple.restart && { isReplaced: true }),
+      ...(tuple.restart && !tuple.restart.cancels && { restartMs: tuple.restart.dueMs }),
       ...(failedAtMs !== undefined && { failedAtMs }),
     };
     return { ...this.stored(id), job, bytes: input ?? tuple.bytes };
@@ -415,9 +415,10 @@ export class StateModel {
     this.#event('ready', tuple.id);
   }
 
-  /** Makes a job ending. A run that was to follow does not start. */
+  /** Makes a job ending. A run that was to follow will only end, too. */
   #interrupt(tuple: ModelTuple, cause: EndingCause, reason: string): void {
-    tuple.restart = undefined;
+    if (cause !== 'cancelled') tuple.restart = undefined;
+    if (tuple.restart) tuple.restart.cancels ??= reason;
     if (tuple.ending !== undefined) return;
     tuple.ending = { cause, reason, hasBegun: false };
     if (tuple.state === 'delayed') this.#becomeReady(tuple);
@@ -425,7 +426,7 @@ export class StateModel {
 
   #cancelJob(tuple: ModelTuple, reason: string): void {
     this.#interrupt(tuple, 'cancelled', reason);
-    if (tuple.state === 'dead' && hasNothingToUndo(tuple)) this.#endJob(tuple);
+    if (tuple.state === 'dead' && canLeave(tuple)) this.#endJob(tuple);
   }
 
   /** Semantics 5.22. */
@@ -577,7 +578,7 @@ export class StateModel {
     this.#noticeLease(tuple);
     if (options === undefined && hasSteps(tuple)) return false;
     if (tuple.ending === undefined || options?.canEnd) return true;
-    if (hasNothingToUndo(tuple)) this.#endJob(tuple);
+    if (canLeave(tuple)) this.#endJob(tuple);
     else if (!tuple.canEnd) this.#fail(tuple, { reason: tuple.ending.reason, isFinal: true });
     return false;
   }
@@ -724,8 +725,8 @@ export class StateModel {
     if (kind === 'debounce' || kind === 'rewrite' || contents.leaseMs !== undefined)
       tuple.leaseEndMs = this.#leaseEnd(contents.leaseMs);
     if (tuple.state !== 'claimed') tuple.revision = this.index;
-    if (completes)
-      this.#startOver(tuple, kind === 'debounce' ? dueMs : (tuple.restart?.dueMs ?? dueMs));
+    if (completes && tuple.restart && kind !== 'debounce') this.#beginNextRun(tuple);
+    else if (completes) this.#startOver(tuple, dueMs);
     else if (kind === 'debounce') this.#debounce(tuple, old.bytes, dueMs, delayMsMax);
     this.#event('replaced', tuple.id, { old });
   }
@@ -762,9 +763,15 @@ export class StateModel {
   }
 
   #restart(tuple: ModelTuple): true {
-    this.#startOver(tuple, tuple.restart?.dueMs ?? 0, tuple.restart?.sinceMs);
+    this.#beginNextRun(tuple);
     this.#event('returned', tuple.id);
     return true;
+  }
+
+  #beginNextRun(tuple: ModelTuple): void {
+    const { dueMs = 0, sinceMs, cancels } = tuple.restart ?? {};
+    this.#startOver(tuple, cancels ? 0 : dueMs, sinceMs);
+    if (cancels) tuple.ending = { cause: 'cancelled', reason: cancels, hasBegun: false };
   }
 
   #finish(operation: Operation | undefined, result: Result): Outcome {
@@ -1064,6 +1071,7 @@ function mustFinish(tuple: ModelTuple): boolean {
   return tuple.ending !== undefined || hasSteps(tuple);
 }
 
-function hasNothingToUndo(tuple: ModelTuple): boolean {
-  return tuple.ending?.cause === 'cancelled' && !mayNeedCleanup(tuple);
+function canLeave(tuple: ModelTuple): boolean {
+  const isUnwanted = tuple.ending?.cause === 'cancelled' || tuple.restart !== undefined;
+  return isUnwanted && !mayNeedCleanup(tuple);
 }
