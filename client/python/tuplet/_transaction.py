@@ -148,9 +148,9 @@ class Transaction(Queries):
             request = {"template": template_of(template), "limit": max_of(None)}
             jobs = (await self._call("Read", **request)).found
         ids = {one.tuple_id for one in jobs if one.job.replaced or not one.job.HasField("ending")}
-        ids -= self._cancelled
         for each in sorted(ids):
             self._add({"cancel": {"tuple_id": each, "reason": reason[:500]}})
+        ids -= self._cancelled
         self._cancelled |= ids
         return len(ids)
 

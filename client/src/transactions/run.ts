@@ -212,7 +212,7 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
       const before = this.#cancelled.size;
       for (const each of jobs) {
         const { id = 0, job } = metaOf(each as unknown[]) ?? {};
-        if (this.#cancelled.has(id) || (job?.ending && !job.restartsAt)) continue;
+        if (job?.ending && !job.restartsAt) continue;
         this.#cancelled.add(id);
         this.#add(toCancel(id, options?.reason));
       }

@@ -339,3 +339,17 @@ test('a worker does not complete the unfinished run of another one [15.7]', asyn
   const dead = metaOf(await space.read(all, { states: ['dead'] }));
   t.regex(dead?.job?.reasons[0] ?? '', /passed the job to another worker/);
 });
+
+test('the history has a debounced run with the tuple that it began with [13.2, 15.7]', async (t) => {
+  const { client } = await startHouse(t);
+  await client.admin.createSpace('kept', { keepDone: '1h' });
+  const space = client.space('kept');
+  await space.define('payout', { key: 1, unique: true });
+  await space.put(['payout', 'ann', 100]);
+  const claim = await debited(space);
+  await space.put(['payout', 'ann', 50], { delayMs: dayMs });
+  await claim.complete();
+  const jobs = [];
+  for await (const { tuple, steps } of space.jobs.history()) jobs.push([tuple, steps.length]);
+  t.deepEqual(jobs, [[['payout', 'ann', 100], 1]]);
+});

@@ -4,7 +4,7 @@ import type { Step, Wait } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { finite } from '../store/deadlines.ts';
 import type { Row } from '../store/rows.ts';
-import { inputStep, type Job, noJob, runsAgain } from './job.ts';
+import { inputOf, inputStep, type Job, noJob, runsAgain } from './job.ts';
 import { currentJob } from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
 import { bytesOfSteps, bytesOfWait } from './steps.ts';
@@ -21,7 +21,7 @@ export function handedTuple(state: Described, row: Row): StoredTuple {
   const { steps, failures, origin } = job;
   // A repeated take can find a job that was cancelled since its claim. That claim must not end it.
   const ending = job.ending?.hasBegun ? job.ending : undefined;
-  const [input] = steps.find(({ name }) => name === inputStep)?.tuples ?? [];
+  const input = inputOf(job);
   if (input !== undefined) {
     const own = steps.filter(({ name }) => name !== inputStep);
     return { ...described(state, row, { ...job, ending, steps: own }), bytes: input };

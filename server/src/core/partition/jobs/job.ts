@@ -91,6 +91,11 @@ export const noJob: Job = {
 /** The step with the tuple that a run began with. It exists once a debounced put has changed that tuple. */
 export const inputStep = 'tuplet/input';
 
+/** The tuple in `inputStep`, if the job has that. */
+export function inputOf({ steps }: Job): Uint8Array | undefined {
+  return steps.find(({ name }) => name === inputStep)?.tuples?.[0];
+}
+
 /** Whether a worker has begun or finished a step of the job. It may then hold something. */
 export function hasSteps({ steps }: Job): boolean {
   return steps.some(({ name }) => name !== inputStep);

@@ -10,6 +10,7 @@ import type { HistoryItem, SavedBlock } from '../../../../schema/gen/snapshot.ts
 import type { Row } from '../../store/rows.ts';
 import type { TupleStore } from '../../store/tuple-store.ts';
 import type { DroppedSpaceIds } from '../../tuples/dropped-space-ids.ts';
+import { inputOf, inputStep } from '../job.ts';
 import type { JobTable } from '../job-table.ts';
 import type { HistoryState } from './space-history.ts';
 import { type Block, SpaceHistory } from './space-history.ts';
@@ -124,11 +125,14 @@ export class FinishedJobs {
     if (history === undefined) return;
     const stored = tuples.stored(row);
     if (reservedTagOf(stored.bytes, offsets.scan(stored.bytes)) !== undefined) return;
-    const { attempts, steps: all, origin } = jobs.of(row);
-    const tuple = origin.trace === undefined ? stored : { ...stored, trace: origin.trace };
+    const job = jobs.of(row);
+    const { attempts, steps: all, origin } = job;
+    const input = inputOf(job);
+    const run = input === undefined ? stored : { ...stored, bytes: input };
+    const tuple = origin.trace === undefined ? run : { ...run, trace: origin.trace };
     // The tuples that a wait has taken have their own entries.
     const steps = all
-      .filter(({ isOpen }) => !isOpen)
+      .filter(({ name, isOpen }) => !isOpen && name !== inputStep)
       .map(({ tuples: _, wait: __, ...step }) => step);
     history.add({ endedAtMs, outcome, tuple, reason, attempts, steps });
     this.#dueMs = Math.min(this.#dueMs, history.dueMs);
