@@ -88,7 +88,14 @@ async function buildPackage(each) {
     const paths = (names) => names.map((name) => join(source, 'dist/src', `${name}.js`));
     if (separate) {
       const modules = modulesOf(paths(built));
-      await build({ ...common, entryPoints: modules, outbase: join(source, 'dist/src') });
+      // Jest cannot run `import()`.
+      const supported = { 'dynamic-import': format === 'esm' };
+      await build({
+        ...common,
+        supported,
+        entryPoints: modules,
+        outbase: join(source, 'dist/src'),
+      });
     } else {
       const programsToo = format === 'esm' ? programs : [];
       const { metafile } = await build({
