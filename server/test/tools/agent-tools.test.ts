@@ -156,9 +156,9 @@ test('an agent is told that its job was cancelled, and the next claim ends it', 
   const agent = await agentOf(t, space);
   await space.write(['task', 1]);
   const { claim } = (await agent.call('claim_tuple', task)) as Claimed;
-  await space.cancel(['task', 1], { reason: 'too late' });
+  await space.cancel(['task', 1]);
   const answer = String(await agent.call('complete_claim', { claim, results: [['done']] }));
-  t.regex(answer, /the job was cancelled: too late; no results were written/);
+  t.regex(answer, /the job was cancelled, and no results were written/);
   t.like(await agent.call('claim_tuple', task), { claim: null });
   t.is(await space.count(), 0);
 });

@@ -188,7 +188,7 @@ function addClaimTools(host: Host): void {
     } catch (error) {
       if (error instanceof TupletError && error.reason === 'JOB_CANCELLED') {
         claims.delete(id);
-        throw new UsageError(`the job was cancelled: ${error.message}; ${afterCancel}`);
+        throw new UsageError(afterCancel);
       }
       if (!claim.isLost) throw error;
       claims.delete(id);
@@ -265,7 +265,7 @@ function addClaimTools(host: Host): void {
   });
 }
 
-const afterCancel = 'no results were written: go on with claim_tuple';
+const afterCancel = 'the job was cancelled, and no results were written: go on with claim_tuple';
 /** What an agent should do if its claim has ended. */
 const afterLoss =
   'this call has changed nothing, and another agent may do the work now: go on with claim_tuple';
