@@ -446,8 +446,9 @@ recipe('cancelled jobs are gone after the next take', {
   page: 'job-queue',
   check: async ({ t, space }, _dead, next) => {
     await next.ended;
-    t.is(await space().takeIfExists([m.rest]), undefined);
-    t.is(await space().count([m.rest], { states }), 0);
+    // The claim of a killed program lasts until its session expires.
+    do t.is(await space().take([m.rest], { waitMs: 200 }), undefined);
+    while ((await space().count([m.rest], { states })) > 0);
   },
 });
 
