@@ -220,8 +220,9 @@
 
 (defn transact!
   "Calls f with a transaction, commits it, and returns f's result. Pass the transaction instead of the
-  space to the functions that read, write, take, put, delete and increment. After a conflict, f runs again, so it
-  must have no other side effects. Option: :wait, how long it can wait in `read`, `take!`, `increment!` and `retry!`."
+  space to the functions that read, write, take, put, update, delete, increment and cancel. After a conflict, f runs
+  again, so it must have no other side effects. Option: :wait, how long it can wait in `read`, `take!`,
+  `increment!` and `retry!`."
   ([space f] (transact! space f nil))
   ([^Space space f options]
    (if-some [wait (:wait (checked options :wait))]
@@ -270,8 +271,17 @@
 (defn get-many "Returns a tuple or nil for each of up to 1,000 keys." [^Reads space tag keys]
   (mapv #(<-tuple (.orElse ^Optional % nil)) (.getMany space ^Object (stored tag) ^List (mapv stored keys))))
 
-(defn delete! "Removes the tuple with a unique key. Outside of a transaction, returns whether there was one." [space tag key]
-  (on-either space delete (stored tag) (stored key)))
+(defn delete!
+  "Removes the tuple with a unique key, or all matches of a template, even claimed ones. No job can clean up: see
+  `cancel!`. Returns their number. A transaction needs a key, and returns nil."
+  ([^Space space template] (.delete space (->template template) ^"[Ldev.tuplet.State;" (constants State nil)))
+  ([space tag key] (on-either space delete ^Object (stored tag) ^Object (stored key))))
+
+(defn update!
+  "Sets fields of a match by their positions, such as {2 :sold}, and returns whether there was one. In a transaction,
+  returns nil, and without a match the commit fails with CONDITION_FAILED."
+  [space template values]
+  (on-either space update (->template template) (into {} (map (fn [[k v]] [(str k) (stored v)])) values)))
 
 (defn increment!
   "Adds to a field of a match, and returns the sum, or nil without a match. In a transaction, returns nil, and
@@ -422,11 +432,13 @@
        retry-in (.retryIn (duration retry-in))
        (not retry) (.noRetry)))))
 
-(defn cancel! "Removes all matches, even claimed ones. Returns their number." [^Space space template]
-  (.cancel space (->template template) (constants State nil)))
-
-(defn stop! "Stops all matching jobs: they go to :on-dead. Returns their number." [^Space space template reason]
-  (.stop (.jobs space) (->template template) ^String reason))
+(defn cancel!
+  "Cancels all matching jobs, so that they go to :on-dead. Returns their number."
+  ([space template] (cancel! space template ""))
+  ([space template ^String reason]
+   (if (instance? Transaction space)
+     (.cancel ^Transaction space (->template template) reason)
+     (.cancel ^Space space (->template template) reason (constants State nil)))))
 
 (defn redrive! "Retries all matching jobs that have failed. Returns their number." [^Space space template]
   (.redrive (.jobs space) (->template template) (constants State nil)))
@@ -434,7 +446,7 @@
 ;;; Events, views and schedules
 
 (defn notify
-  "Calls f with a map of :kind, :tuple, :old, :id, :reason and :at for what happens to matches. Returns
+  "Calls f with a map of :kind, :tuple, :old, :id, :reason, :outcome and :at for what happens to matches. Returns
   a subscription to close. Options: :kinds, such as [:written], and :from, which is :now, :all or :oldest."
   (^AutoCloseable [space template f] (notify space template f nil))
   (^AutoCloseable [^Space space template f options]
@@ -445,7 +457,8 @@
                 (accept [_ event]
                   (let [^Event event event]
                     (f {:kind (keyword (string/lower-case (.kind event))), :tuple (<-tuple (.tuple event))
-                        :old (<-tuple (.old event)), :id (.id event), :reason (.reason event), :at (.at event)}))))
+                        :old (<-tuple (.old event)), :id (.id event), :reason (.reason event), :at (.at event)
+                        :outcome (some-> (.outcome event) string/lower-case keyword)}))))
               ^"[Ldev.tuplet.Event$Kind;" (constants Event$Kind kinds)))))
 
 (defn view

@@ -45,7 +45,7 @@ public final class Batch<T extends Record> {
   private final Map<Claim<T>, List<? extends Record>> results = new ConcurrentHashMap<>();
   private final Map<Claim<T>, Throwable> errors = new ConcurrentHashMap<>();
 
-  /** The claims that are lost, and not only stopped. */
+  /** The claims that are lost, and not only cancelled. */
   private final Set<ClaimToken> lost = new HashSet<>();
 
   private Batch(List<Claim<T>> claims, Handler<T> handler) {
@@ -99,7 +99,7 @@ public final class Batch<T extends Record> {
     return Steps.run(claims, name, type, body);
   }
 
-  /** Notes that a job is stopped or lost. Returns true when the last is lost. */
+  /** Notes that a job is cancelled or lost. Returns true when the last is lost. */
   synchronized boolean interrupt(ClaimToken version, TupletException why) {
     var claim = claims.stream().filter(each -> each.version.equals(version)).findAny().get();
     if (claim.hasOutcome()) {
@@ -112,7 +112,9 @@ public final class Batch<T extends Record> {
     return isLost && claims.stream().allMatch(c -> c.hasOutcome() || lost.contains(c.version));
   }
 
-  /** Interrupts the handler if none of its jobs continues. After a stop, its steps finish first. */
+  /**
+   * Interrupts the handler if none of its jobs continues. After a cancel, its steps finish first.
+   */
   synchronized void interruptIfOver() {
     for (var claim : claims)
       if (!claim.isOver() || claim.steps.isRunning() && !lost.contains(claim.version)) return;

@@ -39,11 +39,12 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   private static final int RESULTS_MAX = 10_000;
 
-  /** Why a job ends early: it was stopped, failed permanently, or missed its deadline. */
+  /** Why a job ends early: a cancel, a permanent failure, its deadline or its lease. */
   public enum Cause {
-    STOPPED,
+    CANCELLED,
     FAILED,
-    LATE
+    LATE,
+    EXPIRED
   }
 
   /** The early end of a job. */
@@ -93,7 +94,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
   /** The job's turn in a wait queue. The first commit uses it up. */
   private volatile ByteString place;
 
-  /** The end or the stop that was reported while an outcome was on its way, or null. */
+  /** The end or the cancel that was reported while an outcome was on its way, or null. */
   volatile TupletException missed;
 
   /** Whether other claims had a tuple that a completion or a transactional step needed. */
@@ -121,6 +122,16 @@ public final class Claim<T extends Record> implements AutoCloseable {
   /** Returns the id of the tuple, as shown to operators. */
   public long id() {
     return stored.getTupleId();
+  }
+
+  /**
+   * Returns a key with which other systems can ignore a repeated request. It is the same in each
+   * attempt, and new when the job starts over, such as after a debounced put. Each step gets a key
+   * of its own.
+   */
+  public String idempotencyKey() {
+    long first = stored.getOriginalId() == 0 ? id() : stored.getOriginalId();
+    return first + "-" + Values.instant(stored.getWrittenAt()).toEpochMilli();
   }
 
   /** Returns a fencing token for other systems: it increases with each claim of the tuple. */
@@ -312,7 +323,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
   /** Like {@link #complete(Consumer)}, and returns the function's result. */
   public <V> V completeAndGet(Function<Transaction, V> body) {
     if (steps.postponed != null) throw steps.postponed;
-    // Semantics 5.26: a stopped claim lasts until it is released.
+    // Semantics 5.26: a cancelled claim lasts until it is released.
     if (worker == null && loss.isDone()) abandon();
     check();
     Consumer<dev.tuplet.v1.Transaction> commit =
@@ -501,7 +512,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
     return sent.whenComplete((nothing, error) -> learn(error));
   }
 
-  /** Releases a stopped job, as the node does for a worker. */
+  /** Releases a cancelled job, as the node does for a worker. */
   private CompletableFuture<Void> commit(dev.tuplet.v1.Transaction completion) {
     return space
         .commit(completion, Sender.TIMEOUT_MAX)

@@ -14,12 +14,21 @@ import java.time.Instant;
  * @param old for {@code REPLACED}, the old tuple if it matches. Otherwise null
  * @param id the id of the tuple, which stays the same if it is replaced
  * @param reason for {@code FAILED} and {@code DEAD}, why the job failed
+ * @param outcome for {@code CANCELLED}: {@code CANCELLED}, or {@code FAILED} if the job has failed
+ *     or was late. Otherwise null
  * @param at when it happened, by the servers' clock
  * @param position continues with the next event: see {@link Subscription#position()}. Null for the
  *     events of a named reader
  */
 public record Event<T extends Record>(
-    Kind kind, T tuple, T old, long id, String reason, Instant at, String position) {
+    Kind kind,
+    T tuple,
+    T old,
+    long id,
+    String reason,
+    Jobs.Outcome outcome,
+    Instant at,
+    String position) {
   /** The kinds of events. */
   public enum Kind {
     /** The tuple was written. */
@@ -32,8 +41,10 @@ public record Event<T extends Record>(
     REPLACED,
     /** The tuple's lease expired. */
     EXPIRED,
-    /** The tuple was cancelled or deleted, or a worker ended its job early. */
+    /** The job has ended early, and was removed: see {@link Event#outcome}. */
     CANCELLED,
+    /** The tuple was deleted. */
+    DELETED,
     /** The tuple was claimed. */
     CLAIMED,
     /** The tuple's claim was completed, which removed it. */
@@ -70,6 +81,7 @@ public record Event<T extends Record>(
         event.hasOld() && template.matches(event.getOld()) ? template.decode(event.getOld()) : null,
         event.getStored().getTupleId(),
         event.getReason(),
+        Jobs.Outcome.decode(event.getOutcome()),
         event.hasAt() ? Values.instant(event.getAt()) : Instant.now(),
         position);
   }

@@ -7,7 +7,9 @@ import dev.tuplet.v1.CommitResponse;
 import dev.tuplet.v1.DefineRequest;
 import dev.tuplet.v1.ListDefinitionsRequest;
 import java.lang.System.Logger.Level;
+import java.util.Collections;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 
 /** The methods of a {@link Space} that define tags, change records, and read pages. */
@@ -38,23 +40,43 @@ public abstract sealed class Grid extends Reads permits Space {
   }
 
   /**
-   * Sets the tuple of a unique key. Unless you pass a {@link Write} with a lease, it never expires,
-   * even if the old one had a lease. If the old one stays claimed for 5 s, fails with {@code
-   * TUPLE_BUSY}.
+   * Sets the tuple of a unique key. The old one's lease, delay, failures and steps continue. If it
+   * stays claimed or ending for 5 s, fails with {@code TUPLE_BUSY}.
    *
    * <p>A {@link Write} with a delay, which can be zero, debounces a job. It never waits: the record
-   * changes at once, and the job starts over after the delay.
+   * changes at once, and the job starts over after the delay. A run that has begun finishes first,
+   * with the old tuple.
    */
   public void put(Record tuple) {
     commit(Transaction.putting(tuple));
   }
 
   /**
-   * Removes the tuple with a unique key, and returns whether there was one. The tag is the class of
-   * a record, or a first field. Waits like {@link #put}.
+   * Removes the tuple with a unique key, and returns 1, or 0 if there was none. The tag is the
+   * class of a record, or a first field. Waits like {@link #put}.
    */
-  public boolean delete(Object tag, Object key) {
-    return commit(Transaction.deleting(tag, key)).getDeleted();
+  public long delete(Object tag, Object key) {
+    return commit(Transaction.deleting(tag, key)).getDeleted() ? 1 : 0;
+  }
+
+  /**
+   * Atomically sets fields of one match, and returns false if there is none. Its other fields and
+   * its lease stay, and a job continues as it was. Fields, template and wait are as in {@link
+   * #increment}. Fails with {@code ROUTE_CHANGES} if the key would change.
+   */
+  public boolean update(Template<?> template, Map<String, ?> values) {
+    try {
+      commit(Transaction.updating(template, values));
+      return true;
+    } catch (TupletException error) {
+      if (TupletException.has(error, "CONDITION_FAILED")) return false;
+      throw error;
+    }
+  }
+
+  /** Like {@link #update(Template, Map)}, for one field. */
+  public boolean update(Template<?> template, String field, Object value) {
+    return update(template, Collections.singletonMap(field, value));
   }
 
   /**

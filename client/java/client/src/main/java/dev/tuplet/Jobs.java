@@ -1,6 +1,5 @@
 package dev.tuplet;
 
-import dev.tuplet.v1.CancelRequest;
 import dev.tuplet.v1.ChangeJobsRequest;
 import dev.tuplet.v1.ClaimRelease;
 import dev.tuplet.v1.JobOutcome;
@@ -15,43 +14,32 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 
-/** Stops and retries the jobs of a space, and finds finished ones. */
+/** Retries the jobs of a space, and finds finished ones. */
 public final class Jobs {
-  /** How a job has ended. After FAILED and STOPPED, {@code onDead} has run. */
+  /** How a job has ended. FAILED: {@code onDead} has ended it after errors or its deadline. */
   public enum Outcome {
     COMPLETED,
     TAKEN,
     FAILED,
-    STOPPED,
-    DEAD,
     CANCELLED,
-    EXPIRED
+    DEAD,
+    DELETED,
+    EXPIRED;
+
+    /** Null if the message has no outcome. */
+    static Outcome decode(JobOutcome outcome) {
+      if (outcome == JobOutcome.JOB_OUTCOME_UNSPECIFIED) return null;
+      return valueOf(outcome.name().replace("JOB_OUTCOME_", ""));
+    }
   }
 
-  /** A job in the history. The reason says why it has failed, or was stopped or cancelled. */
+  /** A job in the history. The reason says why it has failed, or was cancelled or deleted. */
   public record Finished<T>(T tuple, long id, Outcome outcome, String reason, Instant endedAt) {}
 
   private final Space space;
 
   Jobs(Space space) {
     this.space = space;
-  }
-
-  /**
-   * Stops all matches, and returns their number. Their handlers are interrupted, and can write no
-   * results. Each job then goes to {@code onDead}, or is dead.
-   */
-  public long stop(Template<?> template, String reason) {
-    var request = ChangeJobsRequest.newBuilder();
-    request.getStopBuilder().setReason(reason);
-    return change(template, request);
-  }
-
-  /** Stops the job with this id. Returns whether it did. */
-  public boolean stop(long id, String reason) {
-    var request = CancelRequest.newBuilder().setTupleId(id);
-    request.getStopBuilder().setReason(reason);
-    return space.call(request).getCancel().getCancelled();
   }
 
   /**
@@ -63,20 +51,20 @@ public final class Jobs {
     return change(template, request.setRetry(JobRetry.getDefaultInstance()));
   }
 
-  /** Retries the job with this id, if it has failed. Returns whether it did. */
-  public boolean redrive(long id) {
+  /** Retries the job with this id, if it has failed. Returns 1 if it did, or else 0. */
+  public long redrive(long id) {
     if (id < 1) throw new IllegalArgumentException("an id must be at least 1, got " + id);
     var read = ReadRequest.newBuilder().setTemplate(Template.of(Tuple.class).encoded);
     read.setTupleId(id).setFailed(true).addAllStates(Space.encode(State.DEAD, State.DELAYED));
     var found = space.call(read).getRead().getFoundList();
-    if (found.isEmpty()) return false;
+    if (found.isEmpty()) return 0;
     var release = Settlement.newBuilder().setRelease(ClaimRelease.getDefaultInstance());
     release.setClaim(Claim.versionOf(found.get(0)));
     try {
       space.call(SettleRequest.newBuilder().setSettlement(release));
-      return true;
+      return 1;
     } catch (TupletException error) {
-      if (TupletException.has(error, "CLAIM_LOST")) return false;
+      if (TupletException.has(error, "CLAIM_LOST")) return 0;
       throw error;
     }
   }
@@ -98,7 +86,7 @@ public final class Jobs {
       page = space.sender.unary("JobService/SearchHistory", request.build(), page);
       for (var job : page.getJobsList()) {
         var tuple = template.decode(job.getStored().getTuple());
-        var outcome = Outcome.valueOf(job.getOutcome().name().replace("JOB_OUTCOME_", ""));
+        var outcome = Outcome.decode(job.getOutcome());
         var at = Values.instant(job.getEndedAt());
         jobs.add(new Finished<>(tuple, job.getStored().getTupleId(), outcome, job.getReason(), at));
       }

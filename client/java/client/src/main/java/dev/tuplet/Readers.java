@@ -14,7 +14,7 @@ public final class Readers {
   /** A reader, its approximate backlog of events, and whether it has lost any. */
   public record Reader(String name, long events, boolean isOverflowed) {}
 
-  private record Details(long id, String reason, Instant at) {}
+  private record Details(long id, String reason, String outcome, Instant at) {}
 
   private final Space space;
 
@@ -55,7 +55,11 @@ public final class Readers {
     var old = decode(template, job.getFields(4));
     var details = Values.convert(Values.decode(job.getFields(5)), Details.class);
     var reason = details.reason == null ? "" : details.reason;
-    return new Event<>(kind, tuple, old, details.id, reason, details.at, null);
+    var outcome =
+        details.outcome == null
+            ? null
+            : Jobs.Outcome.valueOf(details.outcome.toUpperCase(Locale.ROOT));
+    return new Event<>(kind, tuple, old, details.id, reason, outcome, details.at, null);
   }
 
   private static <T extends Record> T decode(Template<T> template, Value field) {

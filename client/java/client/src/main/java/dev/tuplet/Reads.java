@@ -89,9 +89,15 @@ public abstract sealed class Reads permits Grid, Transaction {
   }
 
   static ReadRequest.Builder limitedTo(int limit) {
+    checkLimits(0, limit);
+    return ReadRequest.newBuilder().setLimit(limit);
+  }
+
+  static void checkLimits(int min, int limit) {
     if (limit < 1 || limit > LIMIT_MAX)
       throw new IllegalArgumentException("limit must be 1 to 1,000, got " + limit);
-    return ReadRequest.newBuilder().setLimit(limit);
+    if (min < 0 || min > limit)
+      throw new IllegalArgumentException("min must be 0 to " + limit + ", got " + min);
   }
 
   ReadResponse find(Template<?> template, ReadRequest.Builder request, State... states) {

@@ -4,7 +4,9 @@ import dev.tuplet.v1.AcknowledgeRequest;
 import dev.tuplet.v1.Call;
 import dev.tuplet.v1.Reply;
 import dev.tuplet.v1.SessionOperation;
+import dev.tuplet.v1.StoredTuple;
 import java.time.Duration;
+import java.util.List;
 import java.util.Set;
 import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
@@ -65,10 +67,11 @@ final class Session {
     open.remove(sequence);
   }
 
-  /** Confirms that the program has the tuple of a take (protocol K2). */
-  CompletableFuture<?> acknowledge(long sequence, long tupleId, boolean canWait) {
+  /** Confirms that the program has the tuples of a take (protocol K2). */
+  CompletableFuture<?> acknowledge(long sequence, List<StoredTuple> tuples, boolean canWait) {
     var request = AcknowledgeRequest.newBuilder().setCanWait(canWait);
-    request.addReceiptsBuilder().setSequence(sequence).setTupleId(tupleId);
+    for (var tuple : tuples)
+      request.addReceiptsBuilder().setSequence(sequence).setTupleId(tuple.getTupleId());
     return confirm(sequence, request);
   }
 
@@ -99,7 +102,8 @@ final class Session {
     sent.whenComplete(
         (answer, error) -> {
           int count = error != null ? 0 : answer.getReceivedCount() + answer.getReturnedCount();
-          if (count > 0 || keeping.isCancelled()) confirmed.complete(null);
+          int needed = Math.max(1, call.getAcknowledge().getReceiptsCount());
+          if (count >= needed || keeping.isCancelled()) confirmed.complete(null);
           else {
             var text = "no server has confirmed a receipt";
             new TupletException("OUTCOME_UNKNOWN", text).warnOfRetries(attempt);

@@ -5,9 +5,9 @@ import java.util.WeakHashMap;
 import java.util.function.BiConsumer;
 
 /**
- * Paces the requests that follow a broken stream, and finds one that breaks every stream.
- * A proxy can limit the bytes of a whole stream. If each new stream repeated all open
- * requests at once, it would break again before the first answer.
+ * Paces the requests that follow a broken stream, and finds one that breaks every stream. A proxy
+ * can limit the bytes of a whole stream. If each new stream repeated all open requests at once, it
+ * would break again before the first answer.
  */
 final class SlowStart<R> {
   /** A paced stream waits for answers after this size. As in TCP, each round trip doubles it. */

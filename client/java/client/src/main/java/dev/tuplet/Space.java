@@ -150,6 +150,23 @@ public final class Space extends Grid {
     return new Take<>(this, template, wait).claim(options);
   }
 
+  /** Claims up to {@code limit} matches, 1 to 1,000, and does not wait. Each ends separately. */
+  public <T extends Record> List<Claim<T>> claimMany(Template<T> template, int limit) {
+    return Sender.unchecked(() -> claimMany(template, 0, limit));
+  }
+
+  /** Like {@link #claimMany(Template, int)}, but waits until it gets {@code min} matches. */
+  public <T extends Record> List<Claim<T>> claimMany(Template<T> template, int min, int limit)
+      throws InterruptedException {
+    return claimMany(template, min, limit, min == 0 ? Duration.ZERO : Sender.FOREVER);
+  }
+
+  /** Like {@link #claimMany(Template, int, int)}, but returns no claims after this time. */
+  public <T extends Record> List<Claim<T>> claimMany(
+      Template<T> template, int min, int limit, Duration wait) throws InterruptedException {
+    return new Take<>(this, template, wait).claimMany(min, limit);
+  }
+
   /** Starts a worker with one thread: see {@link #worker(Template, WorkerOptions, Handler)}. */
   public <T extends Record> Worker worker(Template<T> template, Handler<T> handler) {
     return worker(template, WorkerOptions.defaults(), handler);
@@ -167,8 +184,8 @@ public final class Space extends Grid {
 
   /**
    * Starts a worker that calls {@code onDead} instead of the handler for a job that failed
-   * permanently, was stopped or missed its deadline. {@link Claim#steps} has the steps to undo. If
-   * {@code onDead} throws, it runs again. Give it to all workers of these jobs.
+   * permanently, was cancelled, missed its deadline or expired. {@link Claim#steps} has the steps
+   * to undo. If {@code onDead} throws, it runs again. Give it to all workers of these jobs.
    */
   public <T extends Record> Worker worker(
       Template<T> template, WorkerOptions options, Handler<T> handler, Handler<T> onDead) {
@@ -189,19 +206,72 @@ public final class Space extends Grid {
     return new Worker(this, template, options, Objects.requireNonNull(handler), onDead);
   }
 
-  /**
-   * Removes all matches in these states, by default all, and returns their number. The handlers of
-   * claimed ones are interrupted.
-   */
+  /** Like {@link #cancel(Template, String, State...)}, without a reason. */
   public long cancel(Template<?> template, State... states) {
-    var request = ChangeJobsRequest.newBuilder().addAllStates(encode(states));
-    return jobs().change(template, request.setCancel(Cancellation.getDefaultInstance()));
+    return cancel(template, "", states);
   }
 
-  /** Removes the tuple with this id, even if it is claimed. Returns whether it did. */
-  public boolean cancel(long id) {
-    var request = CancelRequest.newBuilder().setForce(Cancellation.getDefaultInstance());
-    return call(request.setTupleId(id)).getCancel().getCancelled();
+  /**
+   * Cancels the matching jobs in these states, by default all, and returns their number. A job that
+   * is already ending does not count.
+   *
+   * <p>These jobs can write no more results, and their handlers are interrupted. Each job stays in
+   * the space until a worker has run {@code onDead} for it. If the worker has no {@code onDead}, a
+   * job with steps is dead, and any other one is removed.
+   *
+   * <p>The call is not atomic: if it fails, repeat it, or use {@link Transaction#cancel}.
+   */
+  public long cancel(Template<?> template, String reason, State... states) {
+    var request = ChangeJobsRequest.newBuilder().addAllStates(encode(states));
+    request.getCancelBuilder().setReason(reason);
+    return jobs().change(template, request);
+  }
+
+  /** Like {@link #cancel(long, String)}, without a reason. */
+  public long cancel(long id) {
+    return cancel(id, "");
+  }
+
+  /** Cancels the job with this id. Returns 1, or 0 if it is gone or already ending. */
+  public long cancel(long id, String reason) {
+    return end(CancelRequest.newBuilder().setTupleId(id).setReason(reason));
+  }
+
+  /**
+   * Removes the matches in these states, by default all, and returns their number. The handlers of
+   * claimed ones are interrupted. No code runs for a job, so whatever its steps hold is not given
+   * back: to let it clean up, use {@link #cancel(Template, String, State...)}.
+   */
+  public long delete(Template<?> template, State... states) {
+    var request = ChangeJobsRequest.newBuilder().addAllStates(encode(states));
+    return jobs().change(template, request.setDelete(Cancellation.getDefaultInstance()));
+  }
+
+  /** See {@link #delete(Template, State...)}. */
+  // Without this overload, Java would choose delete(tag, key).
+  public long delete(Template<?> template, State state) {
+    return delete(template, new State[] {state});
+  }
+
+  /** Like {@link #delete(Template, State...)}, with a reason for the handlers and the history. */
+  public long delete(Template<?> template, String reason) {
+    var request = ChangeJobsRequest.newBuilder();
+    request.getDeleteBuilder().setReason(reason);
+    return jobs().change(template, request);
+  }
+
+  /** Like {@link #deleteById(long, String)}, without a reason. */
+  public long deleteById(long id) {
+    return deleteById(id, "");
+  }
+
+  /** Removes the tuple with this id, even if it is claimed. Returns 1, or 0 if it is gone. */
+  public long deleteById(long id, String reason) {
+    return end(CancelRequest.newBuilder().setTupleId(id).setReason(reason).setDelete(true));
+  }
+
+  private long end(CancelRequest.Builder request) {
+    return call(request).getCancel().getCancelled() ? 1 : 0;
   }
 
   /**
@@ -328,7 +398,7 @@ public final class Space extends Grid {
     return new View<>(this, template, key, onChange);
   }
 
-  /** Returns the calls that stop, retry and find jobs. */
+  /** Returns the calls that retry and find jobs. */
   public Jobs jobs() {
     return new Jobs(this);
   }

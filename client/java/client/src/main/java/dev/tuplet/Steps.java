@@ -84,10 +84,9 @@ final class Steps {
 
   private static <C extends Claim<?>> List<?> call(
       List<C> claims, String name, Batch.Step<C, ?> body) throws Exception {
-    var first = claims.get(0);
     var begin = Settlement.newBuilder().setBegin(name);
-    // If a job can end early, the servers must know which steps have begun.
-    if ((first.options.getCanEnd() || first.options.hasDeadline()) && first.ending().isEmpty())
+    // A step in doubt may have had its effect, so the job must not be dropped from now on.
+    if (claims.get(0).ending().isEmpty())
       claims.stream().map(claim -> claim.send(begin)).toList().forEach(Sender::join);
     claims.forEach(Claim::check);
     var values = body.run(claims, claims.stream().map(claim -> claim.steps.keyOf(name)).toList());
@@ -95,7 +94,7 @@ final class Steps {
     throw new IllegalArgumentException("step \"" + name + "\" must return a result for each job");
   }
 
-  /** Also works after a stop of the job: then a later worker can undo the step. */
+  /** Also works after a cancel of the job: then a later worker can undo the step. */
   private static <C extends Claim<?>> void store(
       List<C> claims, String name, List<?> values, BiConsumer<C, Value> onEncoded) {
     try {
@@ -252,8 +251,6 @@ final class Steps {
             .replace("%28", "(")
             .replace("%29", ")")
             .replace("%7E", "~");
-    var stored = claim.stored;
-    var first = stored.getOriginalId() == 0 ? claim.id() : stored.getOriginalId();
-    return first + "-" + Values.instant(stored.getWrittenAt()).toEpochMilli() + "-" + quoted;
+    return claim.idempotencyKey() + "-" + quoted;
   }
 }

@@ -6,6 +6,7 @@ import dev.tuplet.v1.StoredTuple;
 import dev.tuplet.v1.TakeRequest;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
@@ -27,7 +28,7 @@ final class Take<T extends Record> {
   // Those of the last attempt.
   private Session session;
   private long sequence;
-  private StoredTuple stored;
+  private List<StoredTuple> found;
 
   Take(Space space, Template<T> template, Duration wait) {
     Committer.checkOutside(space);
@@ -41,20 +42,38 @@ final class Take<T extends Record> {
   Optional<T> remove() throws InterruptedException {
     var tuple = find();
     if (tuple.isEmpty()) return tuple;
-    space.sender.receipts.add(session.acknowledge(sequence, stored.getTupleId(), false));
+    space.sender.receipts.add(session.acknowledge(sequence, found, false));
     return tuple;
   }
 
   Optional<Claim<T>> claim(ClaimOptions.Builder options) throws InterruptedException {
     request.setClaimOptions(options);
-    if (find().isEmpty()) return Optional.empty();
+    return find().map(tuple -> claims().get(0));
+  }
+
+  /** As in a worker, {@link Claim#tuple} throws for a tuple that does not fit its record. */
+  List<Claim<T>> claimMany(int min, int limit) throws InterruptedException {
+    Reads.checkLimits(min, limit);
+    request.setMin(min).setLimit(limit).setClaimOptions(ClaimOptions.getDefaultInstance());
+    if (!space.sender.retry(waitLeft(), this::attempt)) return List.of();
+    if (!Thread.interrupted()) return claims();
+    session.giveBack(sequence);
+    throw new InterruptedException();
+  }
+
+  private List<Claim<T>> claims() {
+    var claims = found.stream().map(this::claimOf).toList();
+    session.acknowledge(sequence, found, true);
+    return claims;
+  }
+
+  private Claim<T> claimOf(StoredTuple stored) {
     var claim = new Claim<>(space, template, stored, request.getClaimOptions(), null);
     session.claims.add(claim);
-    session.acknowledge(sequence, stored.getTupleId(), true);
     var timer = space.sender.later(WATCH_AFTER_MS, claim::watch);
     claim.ended.thenRun(() -> timer.cancel(false));
     claim.ended.thenRun(() -> session.claims.remove(claim));
-    return Optional.of(claim);
+    return claim;
   }
 
   /** Keeps tuples that do not fit until it has the next one. Otherwise they would block it. */
@@ -66,7 +85,7 @@ final class Take<T extends Record> {
       while (skipped.size() < SKIPPED_MAX && space.sender.retry(waitLeft(), this::attempt)) {
         skipped.add(new Skipped(session, sequence));
         try {
-          var tuple = template.decode(stored.getTuple());
+          var tuple = template.decode(found.get(0).getTuple());
           // A cancelled future or coroutine would drop the tuple. Nothing may wait after this
           // check.
           if (Thread.interrupted()) throw new InterruptedException();
@@ -96,10 +115,10 @@ final class Take<T extends Record> {
     try {
       var call = Call.newBuilder().setTake(request);
       var answer = Sender.await(space.sender.send(call, waitLeft(), timeout)).getTake();
-      stored = answer.getFoundCount() > 0 ? answer.getFound(0) : null;
-      if (stored == null) session.close(sequence);
+      found = answer.getFoundList();
+      if (found.isEmpty()) session.close(sequence);
       else if (!session.isValid()) throw new TupletException("DEADLINE", "the session has lapsed");
-      return stored != null;
+      return !found.isEmpty();
     } catch (InterruptedException interrupt) {
       session.giveBack(sequence);
       throw interrupt;

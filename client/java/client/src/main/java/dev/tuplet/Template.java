@@ -80,13 +80,9 @@ public final class Template<T extends Record> {
   public Template<T> where(String component, Object value) {
     if (type == Tuple.class)
       throw new IllegalArgumentException("a Tuple has no names; pass the value to Template.of");
-    var accessors = Values.ACCESSORS.get(type);
     int at = index(type, component);
     // A value of the wrong type would never match, nor would the double 0.1 match the float 0.1.
-    if (!(value instanceof Match))
-      value =
-          Values.convert(
-              Values.decode(Values.encode(value)), accessors.get(at).getGenericReturnType());
+    if (!(value instanceof Match)) value = fitted(at + 1, value);
     var changed = new ArrayList<List<Object>>();
     for (var fields : alternatives) {
       changed.add(new ArrayList<>(fields));
@@ -160,6 +156,14 @@ public final class Template<T extends Record> {
   dev.tuplet.v1.Template unsorted() {
     if (order == null) return encoded;
     throw new IllegalArgumentException("only reads, takes and claims can use orderBy");
+  }
+
+  /** Converts a value to the type of the component at a position, if there is one. */
+  Object fitted(int position, Object value) {
+    var accessors = Values.ACCESSORS.get(type);
+    if (type == Tuple.class || position < 1 || position > accessors.size()) return value;
+    var component = accessors.get(position - 1).getGenericReturnType();
+    return Values.convert(Values.decode(Values.encode(value)), component);
   }
 
   String path(String field) {

@@ -5,11 +5,18 @@ import com.google.protobuf.Message;
 import dev.tuplet.v1.Change;
 import dev.tuplet.v1.Delete;
 import dev.tuplet.v1.Increment;
+import dev.tuplet.v1.JobCancellation;
+import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.Reply;
+import dev.tuplet.v1.Update;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 
 /**
  * One run of the function of {@link Space#transact}. Its reads see its earlier changes. Changes are
@@ -65,6 +72,9 @@ public final class Transaction extends Reads {
   /** For each change, the template or the tuple that is its condition, or null. */
   private final List<Object> conditions = new ArrayList<>();
 
+  /** The ids of the jobs that it cancels. */
+  private final Set<Long> cancelled = new HashSet<>();
+
   Transaction(Space space, long id, int conflicts, ByteString place) {
     this.space = space;
     encoded = dev.tuplet.v1.Transaction.newBuilder().setId(id).setConflicts(conflicts);
@@ -74,8 +84,8 @@ public final class Transaction extends Reads {
   /**
    * Returns a match without removing it. If there is none, or earlier waiters get it, discards this
    * run and waits in a wait queue. The function runs again when its turn comes, or when something
-   * that it has read changes. In a worker, the job waits without its worker, and
-   * its handler later runs again from the start.
+   * that it has read changes. In a worker, the job waits without its worker, and its handler later
+   * runs again from the start.
    */
   public <T extends Record> T read(Template<T> template) {
     var answer = find(template, limitedTo(1).setWillWait(true));
@@ -113,8 +123,7 @@ public final class Transaction extends Reads {
 
   /** Takes up to {@code limit} matches. Waits like {@link #read} until it gets {@code min}. */
   public <T extends Record> List<T> takeMany(Template<T> template, int min, int limit) {
-    if (min < 0 || min > limit)
-      throw new IllegalArgumentException("min must be 0 to " + limit + ", got " + min);
+    checkLimits(min, limit);
     var tuples = new ArrayList<T>();
     // An answer can end early, because of its size or a preferred alternative.
     do {
@@ -162,7 +171,42 @@ public final class Transaction extends Reads {
     add(putting(tuple), null);
   }
 
-  /** See {@link Space#delete}. */
+  /**
+   * See {@link Space#update(Template, Map)}. If no tuple matches at the commit, the transaction
+   * fails with {@code CONDITION_FAILED}.
+   */
+  public void update(Template<?> template, Map<String, ?> values) {
+    add(updating(template, values), template);
+  }
+
+  /** Like {@link #update(Template, Map)}, for one field. */
+  public void update(Template<?> template, String field, Object value) {
+    update(template, Collections.singletonMap(field, value));
+  }
+
+  /**
+   * Cancels up to 1,000 matching jobs at the commit, and returns their number. Jobs that are
+   * already ending do not count, so of several transactions only one gets a job. See {@link
+   * Space#cancel(Template, String, State...)}.
+   */
+  public long cancel(Template<?> template, String reason) {
+    int before = cancelled.size();
+    var all = ReadRequest.newBuilder().setLimit(LIMIT_MAX + 1);
+    for (var found : find(template, all).getFoundList()) {
+      boolean isEnding = found.getJob().hasEnding() && !found.getJob().getReplaced();
+      if (isEnding || !cancelled.add(found.getTupleId())) continue;
+      var job = JobCancellation.newBuilder().setTupleId(found.getTupleId()).setReason(reason);
+      add(Change.newBuilder().setCancel(job), null);
+    }
+    return cancelled.size() - before;
+  }
+
+  /** Like {@link #cancel(Template, String)}, without a reason. */
+  public long cancel(Template<?> template) {
+    return cancel(template, "");
+  }
+
+  /** See {@link Space#delete(Object, Object)}. */
   public void delete(Object tag, Object key) {
     add(deleting(tag, key), null);
   }
@@ -205,11 +249,25 @@ public final class Transaction extends Reads {
 
   static Change.Builder incrementing(
       Template<?> template, String field, Number delta, boolean willWait) {
-    if (field.contains("."))
-      throw new IllegalArgumentException("cannot increment the nested field " + field);
     var increment = Increment.newBuilder().setTemplate(template.unsorted()).setWillWait(willWait);
-    increment.setFieldIndex(Integer.parseInt(template.path(field))).setDelta(Values.encode(delta));
+    increment.setFieldIndex(position(template, field)).setDelta(Values.encode(delta));
     return Change.newBuilder().setIncrement(increment);
+  }
+
+  static Change.Builder updating(Template<?> template, Map<String, ?> values) {
+    var update = Update.newBuilder().setTemplate(template.unsorted());
+    values.forEach(
+        (field, value) -> {
+          int at = position(template, field);
+          var encoded = Values.encode(template.fitted(at, value));
+          update.addFieldsBuilder().setFieldIndex(at).setValue(encoded);
+        });
+    return Change.newBuilder().setUpdate(update);
+  }
+
+  private static int position(Template<?> template, String field) {
+    if (!field.contains(".")) return Integer.parseInt(template.path(field));
+    throw new IllegalArgumentException("cannot change the nested field " + field);
   }
 
   /** After the function: puts the end or the step of a claim before the other changes. */

@@ -29,7 +29,12 @@ import java.util.function.Function;
  */
 public final class View<K, T extends Record> implements AutoCloseable {
   private static final Set<Event.Kind> REMOVALS =
-      Set.of(Event.Kind.TAKEN, Event.Kind.EXPIRED, Event.Kind.CANCELLED, Event.Kind.COMPLETED);
+      Set.of(
+          Event.Kind.TAKEN,
+          Event.Kind.EXPIRED,
+          Event.Kind.CANCELLED,
+          Event.Kind.DELETED,
+          Event.Kind.COMPLETED);
 
   private record Entry<K, T>(K key, T tuple, dev.tuplet.v1.Tuple content) {}
 

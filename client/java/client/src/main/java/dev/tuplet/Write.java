@@ -10,7 +10,8 @@ import java.util.Objects;
  * place of the tuple, in a write, in a put, or as the result of a handler.
  *
  * @param tuple the tuple
- * @param lease the tuple expires after this time. Null: never
+ * @param lease the tuple expires after this time. Null: never, but a put without a delay keeps the
+ *     old lease
  * @param delay the tuple can be taken only after this time. Null: no delay
  * @param maxDelay only for {@link Space#put} with a delay: the job starts at most this long after
  *     the first put that it has not seen. Null: each put begins a new delay
