@@ -52,7 +52,11 @@
 
 (defn- <-tuple [^Tuple tuple]
   (when tuple
-    (update (plain (.fields tuple)) 0 #(if (string? %) (keyword %) %))))
+    (let [fields (update (plain (.fields tuple)) 0 #(if (string? %) (keyword %) %))]
+      (with-meta fields {::read fields}))))
+
+(defn- read? "Whether a call has returned this tuple, and the program has not changed it." [value]
+  (some-> (meta value) ::read (= value)))
 
 (def more "At the end of a template, matches any number of additional fields." (Match/rest))
 
@@ -412,11 +416,19 @@
                       (.waitUntil (claim) (stored name) (->template template) 1 (stored timeout))
                       (.waitFor (claim) (stored name) (->template template) 1 (some-> timeout duration)))))))
 
+(defn- returned-tuples [returned]
+  (when (and (sequential? returned) (not (read? returned)))
+    ;; A nil is the result of a change, as in (map #(write! tx %) tuples).
+    (let [tuples (remove nil? returned)]
+      (when (some read? tuples)
+        (throw (IllegalArgumentException. "the function of complete! has returned tuples that it has read; call write!, or end with nil")))
+      (->tuples tuples))))
+
 (defn complete!
-  "Like `transact!`, but the same commit completes the running job. Returns nil, which the handler must return too."
+  "Like `transact!`, but the same commit completes the running job, and writes the new tuples that f returns.
+  Returns nil, which the handler must return too."
   [f]
-  (.completeAndGet (claim) (body f))
-  nil)
+  (.completeAndGet (claim) (body (fn [tx] (write-many! tx (returned-tuples (f tx)))))))
 
 (defn transact-step!
   "Like `step!`, but calls f with a transaction, which commits together with the result."

@@ -71,7 +71,10 @@
     (is (= {:tuples [[:user "cy" {:age 20}]] :cursor nil} (t/read-page space users (assoc by-age :cursor (:cursor page)))))
     (is (= [110 20 50] (map #(% space users "2.age") [t/sum t/min t/max])))
     (is (= [:user "cy" {:age 20}] (t/read space users {:order-by "2.age"}) (t/take! space users {:order-by "2.age"}))))
-  (is (= [true nil] [(t/delete! space :user :ann) (t/get space :user :ann)])))
+  (is (= [1 nil] [(t/delete! space :user :ann) (t/get space :user :ann)]))
+  (is (true? (t/update! space [:user :bob any?] {2 :gone})))
+  (t/transact! space #(t/update! % [:user :bob :gone] {2 {:age 51}}))
+  (is (= [:user "bob" {:age 51}] (t/get space :user :bob))))
 
 (deftest a-definition-has-all-its-options
   (t/define! space [:hook] {:key [1 "2.id"] :ordered true :fair true :weights {:acme 3} :priority 3 :version 2
@@ -112,7 +115,8 @@
         (is (= 1 @sent)))))
   (t/write! space [:mail])
   (is (thrown-with-msg? Exception #"never be stored" (t/with-claim [_ space [:mail]] {:status 200})))
-  (is (= [1 1 1] [(t/redrive! space [:mail]) (t/stop! space [:mail] "enough") (t/cancel! space [:mail])])))
+  (is (= [1 1 0 1] [(t/redrive! space [:mail]) (t/transact! space #(t/cancel! % [:mail] "enough"))
+                    (t/cancel! space [:mail]) (t/delete! space [:mail])])))
 
 (deftest batches-and-waits
   (t/write-many! space [[:item 1] [:item 2] [:report]])
@@ -132,6 +136,14 @@
   (is (= [:tock "tick"] (t/read-if-exists space [:tock any?])))
   (t/with-claim [_ space [:tock any?]] (t/complete! #(t/write! % [:tack])))
   (is (= [0 1] (map #(t/count space [% t/more]) [:tock :tack]))))
+
+(deftest complete-writes-the-new-tuples-that-its-function-returns
+  (t/write-many! space [[:sale] [:sale] [:sale] [:token]])
+  (is (thrown-with-msg? Exception #"has read" (t/with-claim [_ space [:sale]] (t/complete! #(t/read-many % [:token])))))
+  (t/with-claim [_ space [:sale]] (t/complete! (fn [_] [[:ship 1]])))
+  (t/with-claim [_ space [:sale]] (t/complete! (fn [tx] (for [n [2 3]] (t/write! tx [:ship n])))))
+  (t/with-claim [_ space [:sale]] (t/complete! #(t/take! % [:token])))
+  (is (= [0 0 3] (map #(t/count space [% t/more]) [:sale :token :ship]))))
 
 (defn run
   "Runs all tests in an empty space, and returns whether they passed."

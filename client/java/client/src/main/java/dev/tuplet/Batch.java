@@ -81,11 +81,13 @@ public final class Batch<T extends Record> {
 
   /** Sets the results that a job writes when the handler returns. */
   public void complete(Claim<T> claim, List<? extends Record> results) {
+    Scopes.checkOutsideTransaction();
     this.results.put(claim, results == null ? List.of() : new ArrayList<>(results));
   }
 
   /** Fails a job when the handler returns. */
   public void fail(Claim<T> claim, Throwable error) {
+    Scopes.checkOutsideTransaction();
     errors.put(claim, error);
   }
 
@@ -129,6 +131,9 @@ public final class Batch<T extends Record> {
   /** Calls the handler, and reports the end of each job. */
   void run() {
     thread = Thread.currentThread();
+    // Only a job that is alone in its batch can wait.
+    var steps = claims.get(0).steps;
+    Scopes.HANDLER.set(steps);
     Throwable error = null;
     try {
       if (!claims.get(0).worker.isRunning() || claims.stream().allMatch(Claim::isOver))
@@ -137,6 +142,8 @@ public final class Batch<T extends Record> {
     } catch (Throwable thrown) {
       error = Failure.unwrap(thrown);
     }
+    Scopes.HANDLER.remove();
+    steps.handlerEnded(error);
     // An interrupt must not reach the next handler in this thread.
     synchronized (this) {
       thread = null;

@@ -51,7 +51,12 @@ public final class Claim<T extends Record> implements AutoCloseable {
   public record Ending(Cause cause, String reason) {}
 
   /** A step of an earlier attempt. Even if it is not done, it may have taken effect. */
-  public record BegunStep(boolean isDone, Object result, String key) {}
+  public record BegunStep(boolean isDone, Object result, String key) {
+    /** Returns the result as the type that the step has named. Null if it is not done. */
+    public <V> V result(Class<V> type) {
+      return Values.convert(result, type);
+    }
+  }
 
   /**
    * A step with a result.
@@ -69,6 +74,21 @@ public final class Claim<T extends Record> implements AutoCloseable {
   public interface Action {
     /** Runs the step. The key is the same for each attempt. */
     void run(String key) throws Exception;
+  }
+
+  /**
+   * The function of a transaction that completes a claim, and returns its results. It is a Consumer
+   * so that Java prefers it for an expression such as {@code tx -> List.of(result)}.
+   */
+  @FunctionalInterface
+  public interface Completion extends Consumer<Transaction> {
+    /** Returns a list of new tuples to write, or null. */
+    Object apply(Transaction tx);
+
+    @Override
+    default void accept(Transaction tx) {
+      tx.writeReturned(apply(tx));
+    }
   }
 
   /** Completes if the claim ends too early. */
@@ -243,7 +263,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /**
    * Pauses the job without a worker. Exits the handler by throwing an Error: do not catch it.
-   * Later, any worker reruns the handler from the top, so put all earlier side effects into steps.
+   * {@code finally} blocks run, but their calls of this claim and of a space throw it too. Later,
+   * any worker reruns the handler from the top, so put all earlier side effects into steps.
    */
   public void sleep(String name, Duration time) {
     steps.await(lasting(name, time));
@@ -293,7 +314,11 @@ public final class Claim<T extends Record> implements AutoCloseable {
   public void extend(Duration timeout) {
     if (ended.isDone()) check();
     var item = Settlement.newBuilder().setExtend(Values.duration(timeout));
-    if (options.hasTimeout()) Sender.join(send(item));
+    try {
+      if (options.hasTimeout()) Sender.join(send(item));
+    } finally {
+      steps.checkNotSuspended();
+    }
   }
 
   /** Atomically removes the tuple and writes up to 10,000 results. */
@@ -320,8 +345,21 @@ public final class Claim<T extends Record> implements AutoCloseable {
     completeAndGet(Committer.returningNull(body));
   }
 
-  /** Like {@link #complete(Consumer)}, and returns the function's result. */
+  /**
+   * Like {@link #complete(Consumer)}, and writes the list of new tuples that the function returns.
+   * Fails with {@code REQUEST_INVALID} for a single new tuple, or any other list.
+   */
+  public void complete(Completion body) {
+    completeAndGet(Committer.returningNull(body));
+  }
+
+  /**
+   * Like {@link #complete(Consumer)}, and returns the function's result. Fails with {@code
+   * REQUEST_INVALID} if that is a new {@link Tuple} or a list with new records, which would not be
+   * written.
+   */
   public <V> V completeAndGet(Function<Transaction, V> body) {
+    steps.checkCaller();
     if (steps.postponed != null) throw steps.postponed;
     // Semantics 5.26: a cancelled claim lasts until it is released.
     if (worker == null && loss.isDone()) abandon();
@@ -334,6 +372,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
             place,
             transaction -> {
               V result = body.apply(transaction);
+              transaction.checkReturned(result);
               transaction.prepend(Change.newBuilder().setComplete(version));
               return result;
             });
@@ -341,6 +380,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** Puts the tuple back, and counts an error. A {@link Failure} sets how it is retried. */
   public void fail(Throwable error) {
+    steps.checkCaller();
     if (steps.postponed != null) release();
     else end(Settlement.newBuilder().setFail(Failure.encode(error)));
   }
@@ -352,6 +392,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** Puts the tuple back without counting an error. It can be taken again after this pause. */
   public void release(Duration pause) {
+    steps.checkCaller();
     var release = ClaimRelease.newBuilder();
     if (!pause.isZero()) release.setRetryIn(Values.duration(pause));
     // A job that must run alone does so even if its handler has caught that signal.
@@ -396,6 +437,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
   }
 
   void check() {
+    steps.checkNotSuspended();
     if (loss.isDone()) throw loss.join().here();
     if (hasOutcome()) throw alreadyEnded();
   }

@@ -4,8 +4,6 @@ import com.google.protobuf.ByteString;
 import dev.tuplet.v1.CommitRequest;
 import dev.tuplet.v1.Wait;
 import java.time.Duration;
-import java.util.ArrayList;
-import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Consumer;
 import java.util.function.Function;
@@ -15,8 +13,8 @@ final class Committer {
   /** The random part of an id decides between transactions that begin in the same millisecond. */
   private static final int IDS_PER_MS = 1_024;
 
-  /** The spaces whose transactions run their functions in this thread. */
-  private static final ThreadLocal<List<Space>> OPEN = ThreadLocal.withInitial(ArrayList::new);
+  /** A run can have more checks than one request, so they are confirmed in groups of this many. */
+  private static final int CHECKS_AT_ONCE = 100;
 
   private final Space space;
   private final Consumer<dev.tuplet.v1.Transaction> commit;
@@ -33,15 +31,6 @@ final class Committer {
     this.leave = leave;
   }
 
-  /** A call of the space would be repeated with each run, and would not be protected. */
-  static void checkOutside(Space space) {
-    for (var open : OPEN.get())
-      if (open.sender == space.sender && open.name().equals(space.name()))
-        throw TupletException.invalid(
-            "the space was called inside a transaction, but the call would not be a part of it",
-            "Use `tx`, or move the call out of the function.");
-  }
-
   static <V> Function<Transaction, V> returningNull(Consumer<Transaction> body) {
     return transaction -> {
       body.accept(transaction);
@@ -51,14 +40,17 @@ final class Committer {
 
   /** Returns what the last run has returned. The first run has this place in a wait queue. */
   <V> V run(Duration wait, ByteString place, Function<Transaction, V> body) {
-    checkOutside(space);
+    Scopes.checkSpaceCall(space);
     long id =
         System.currentTimeMillis() * IDS_PER_MS + ThreadLocalRandom.current().nextInt(IDS_PER_MS);
     long waitEndNanos = System.nanoTime() + Sender.limited(wait).toNanos();
     long startNanos = System.nanoTime();
+    long longestRunNanos = 0;
+    TupletException conflict = null;
     for (int conflicts = 0; ; ) {
       var run = new Transaction(space, id, conflicts, place);
-      TupletException conflict;
+      if (conflicts > 0)
+        run.encoded.setLongestRun(Values.duration(Duration.ofNanos(longestRunNanos)));
       try {
         V result = apply(run, body);
         long sentNanos = System.nanoTime();
@@ -71,7 +63,11 @@ final class Committer {
         if (discarded != run.discarded) throw discarded;
         conflict = discarded.conflict;
         if (!discarded.place.isEmpty()) place = discarded.place;
+      } catch (TupletException error) {
+        boolean isTimeout = TupletException.has(error, "DEADLINE") && error.definite();
+        throw isTimeout && conflicts > 0 ? timedOut(conflicts, conflict) : error;
       }
+      longestRunNanos = Math.max(longestRunNanos, run.tookNanos);
       boolean waits = conflict == null && waitEndNanos - System.nanoTime() > 0;
       if (conflict == null) conflict = await(run, wait, Sender.until(waitEndNanos));
       if (waits) {
@@ -80,31 +76,34 @@ final class Committer {
       } else {
         conflicts++;
         if (System.nanoTime() - startNanos > space.sender.timeout.toNanos())
-          throw conflict.saying("the transaction has timed out after " + conflicts + " conflicts");
+          throw timedOut(conflicts, conflict);
       }
     }
   }
 
+  private static TupletException timedOut(int conflicts, TupletException last) {
+    return last.saying("the transaction has timed out after " + conflicts + " conflicts");
+  }
+
   /** Throws the function's exception only if it is not the result of inconsistent reads. */
   private <V> V apply(Transaction run, Function<Transaction, V> body) {
-    V result = null;
     try {
-      OPEN.get().add(space);
-      try {
-        result = body.apply(run);
-      } finally {
-        OPEN.get().remove(space);
-        run.thread = null;
-      }
+      V result = run.apply(body);
+      if (run.discarded == null) return result;
     } catch (Throwable error) {
       if (run.discarded == null) {
-        var conflict = conflictOf(() -> confirm(run));
-        if (conflict == null) throw error;
+        var conflict = conflictOf(() -> confirm(run, run.encoded.getPlace()));
         run.discarded = new Transaction.Discarded(conflict);
+        if (conflict == null) throw error;
+        throw run.discarded;
       }
     }
-    if (run.discarded != null) throw run.discarded;
-    return result;
+    if (run.discarded.conflict != null) {
+      // This ends the reservations of the run, and the answer names the record that has changed.
+      var named = conflictOf(() -> confirm(run, ByteString.EMPTY));
+      if (named != null) run.discarded = new Transaction.Discarded(named);
+    }
+    throw run.discarded;
   }
 
   private void commit(Transaction run) {
@@ -144,8 +143,13 @@ final class Committer {
   }
 
   /** Commits only the checks of a run. Fails with CONFLICT if they do not hold. */
-  private void confirm(Transaction run) {
-    if (!run.checks.isEmpty()) Sender.join(space.commit(reads(run).build(), space.sender.timeout));
+  private void confirm(Transaction run, ByteString place) {
+    for (int at = 0; at < run.checks.size(); at += CHECKS_AT_ONCE) {
+      int end = Math.min(at + CHECKS_AT_ONCE, run.checks.size());
+      var some = reads(run).clearChecks().addAllChecks(run.checks.subList(at, end));
+      some.setPlace(end == run.checks.size() ? place : ByteString.EMPTY);
+      Sender.join(space.commit(some.build(), space.sender.timeout));
+    }
   }
 
   private static dev.tuplet.v1.Transaction.Builder reads(Transaction run) {

@@ -75,6 +75,7 @@ public final class Jobs {
    */
   public <T extends Record> List<Finished<T>> history(
       Template<T> template, int limit, Outcome... outcomes) {
+    Scopes.checkSpaceCall(space);
     var request = SearchHistoryRequest.newBuilder().setSpace(space.name());
     for (var outcome : outcomes) request.addOutcomes(JobOutcome.valueOf("JOB_OUTCOME_" + outcome));
     // A take enters the history with its receipt.
@@ -98,7 +99,7 @@ public final class Jobs {
 
   /** Can change millions of jobs, so it has the longest timeout, and can fail halfway. */
   long change(Template<?> template, ChangeJobsRequest.Builder request) {
-    Committer.checkOutside(space);
+    Scopes.checkSpaceCall(space);
     Space.checkInterrupt();
     var sent = space.send(request.setTemplate(template.encoded), Duration.ZERO, Sender.TIMEOUT_MAX);
     try {

@@ -25,6 +25,11 @@ public abstract sealed class Reads permits Grid, Transaction {
 
   abstract Reply call(Message.Builder request);
 
+  /** Gets each tuple that a read returns. */
+  <T extends Record> T noted(T tuple) {
+    return tuple;
+  }
+
   /** Returns a match without removing it, or nothing. Does not wait. */
   public <T extends Record> Optional<T> readIfExists(Template<T> template) {
     return readMany(template, 1).stream().findFirst();
@@ -106,8 +111,10 @@ public abstract sealed class Reads permits Grid, Transaction {
     return call(request).getRead();
   }
 
-  static <T extends Record> List<T> decode(Template<T> template, ReadResponse answer) {
-    return answer.getFoundList().stream().map(found -> template.decode(found.getTuple())).toList();
+  <T extends Record> List<T> decode(Template<T> template, ReadResponse answer) {
+    return answer.getFoundList().stream()
+        .map(found -> noted(template.decode(found.getTuple())))
+        .toList();
   }
 
   private <T extends Record> List<Optional<T>> getMany(Object tag, Class<T> type, List<?> keys) {
@@ -116,7 +123,7 @@ public abstract sealed class Reads permits Grid, Transaction {
     var answer = call(request.addAllKeys(Values.encodeAll(keys))).getGet();
     var all = new ArrayList<Optional<T>>();
     for (var found : answer.getFoundList())
-      all.add(Optional.of(Values.decodeTuple(found.getTuple(), type)));
+      all.add(Optional.of(noted(Values.decodeTuple(found.getTuple(), type))));
     for (int at : answer.getMissingList()) all.add(at, Optional.empty());
     return Collections.unmodifiableList(all);
   }

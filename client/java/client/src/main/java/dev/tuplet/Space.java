@@ -63,7 +63,7 @@ public final class Space extends Grid {
 
   /** Like {@link #write}, without blocking. Concurrent writes can take effect in any order. */
   public CompletableFuture<Void> writeAsync(Record tuple) {
-    Committer.checkOutside(this);
+    Scopes.checkSpaceCall(this);
     return async(send(writing(tuple), Duration.ZERO, sender.timeout), reply -> null);
   }
 
@@ -437,7 +437,7 @@ public final class Space extends Grid {
 
   @Override
   Reply call(Message.Builder request) {
-    Committer.checkOutside(this);
+    Scopes.checkSpaceCall(this);
     checkInterrupt();
     return Sender.join(send(request, Duration.ZERO, sender.timeout));
   }
@@ -473,13 +473,13 @@ public final class Space extends Grid {
   }
 
   private CompletableFuture<Reply> reading(Template<?> template, Duration wait) {
-    Committer.checkOutside(this);
+    Scopes.checkSpaceCall(this);
     var request = ReadRequest.newBuilder().setTemplate(template.encoded);
     if (template.order != null) request.setOrder(template.order);
     return send(request, wait, sender.timeout);
   }
 
-  private static <T extends Record> Optional<T> found(Template<T> template, Reply reply) {
+  private <T extends Record> Optional<T> found(Template<T> template, Reply reply) {
     return decode(template, reply.getRead()).stream().findFirst();
   }
 

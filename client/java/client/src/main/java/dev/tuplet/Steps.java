@@ -15,6 +15,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.locks.ReentrantLock;
 import java.util.concurrent.locks.ReentrantReadWriteLock;
 import java.util.function.BiConsumer;
 import java.util.function.Function;
@@ -27,7 +28,7 @@ final class Steps {
     final ClaimRelease release;
 
     Postponed(ClaimRelease.Builder release) {
-      super("the job continues later; do not catch this", null, false, false);
+      super("JOB_SUSPENDED: the job continues later; do not catch this", null, false, false);
       this.release = release.build();
     }
   }
@@ -41,6 +42,12 @@ final class Steps {
 
   /** Each running step holds the read lock. */
   private final ReentrantReadWriteLock running = new ReentrantReadWriteLock();
+
+  /** Held while a wait is on its way to the servers. */
+  private final ReentrantLock leaving = new ReentrantLock();
+
+  /** Whether the job waits without its worker, and whether a call was refused since. */
+  private volatile boolean isSuspended, hasRefused;
 
   Steps(Claim<?> claim) {
     this.claim = claim;
@@ -63,7 +70,7 @@ final class Steps {
       }
       if (!open.isEmpty()) {
         var values = call(open, name, body);
-        store(open, name, values, (claim, value) -> results.put(claim, decode(value, type)));
+        store(open, name, type, values, results::put);
       }
       for (var claim : open) claim.steps.failed.remove(name);
       return claims.stream().map(results::get).toList();
@@ -95,14 +102,14 @@ final class Steps {
   }
 
   /** Also works after a cancel of the job: then a later worker can undo the step. */
-  private static <C extends Claim<?>> void store(
-      List<C> claims, String name, List<?> values, BiConsumer<C, Value> onEncoded) {
+  private static <C extends Claim<?>, V> void store(
+      List<C> claims, String name, Class<V> type, List<?> values, BiConsumer<C, V> onEncoded) {
     try {
       var stored = new ArrayList<CompletableFuture<?>>();
       for (int at = 0; at < claims.size(); at++) {
         var result = Values.encode(values.get(at));
         // The first attempt gets the same value as a retry.
-        onEncoded.accept(claims.get(at), result);
+        onEncoded.accept(claims.get(at), restored(values.get(at), result, type));
         var item = Settlement.newBuilder().setStep(stepOf(name, result));
         stored.add(claims.get(at).send(Sender.checked(item)));
       }
@@ -140,7 +147,7 @@ final class Steps {
       var change = Change.newBuilder();
       change.getSaveStepBuilder().setClaim(claim.version).setStep(stepOf(name, result));
       run.prepend(change);
-      return decode(result, type);
+      return restored(returned, result, type);
     } catch (RuntimeException error) {
       throw Failure.ifUnstorable(error);
     }
@@ -155,6 +162,15 @@ final class Steps {
     if (type.getTypeParameters().length > 0)
       throw new IllegalArgumentException(
           "a step cannot restore the content of a " + type.getName() + "; return it in a record");
+    if (type != Void.class) Values.checkReadable("a result", type);
+  }
+
+  /** With the type Object, a record would come back as a map, and a Tuple as a list. */
+  private static <V> V restored(Object returned, Value result, Class<V> type) {
+    if (!(returned instanceof Record) || type == returned.getClass()) return decode(result, type);
+    var name = returned.getClass().getSimpleName();
+    throw new IllegalArgumentException(
+        "a step that returns a " + name + " needs the type " + name + ".class");
   }
 
   private static <V> V decode(Value result, Class<V> type) {
@@ -164,9 +180,25 @@ final class Steps {
   /** Returns only if an earlier attempt has finished the wait. */
   Step await(Wait.Builder wait) {
     checkAlone();
-    var known = begin(wait.getName(), wait.clone().clearName().clearTimeout().clearUntil().build());
+    var asked = wait.clone().clearName().clearTimeout().clearUntil().build();
+    var known = begin(wait.getName(), asked);
     if (known != null) return known;
+    checkNotRenamed(wait.getName(), asked);
     throw endWith(wait, 0);
+  }
+
+  /** A renamed wait would wait again for the tuples that the job already has. */
+  private void checkNotRenamed(String name, Wait wait) {
+    for (var step : claim.stored.getJob().getStepsList()) {
+      boolean isUnused = step.getTuplesCount() > 0 && !begun.contains(step.getName());
+      if (!isUnused || !step.getWaitFor().equals(wait)) continue;
+      var text = "the job has already taken the tuples of wait \"%s\", under the name \"%s\"";
+      var error =
+          new TupletException(
+              "STEP_CHANGED", text.formatted(name, step.getName()), "Keep the old name.", true);
+      failed.put(name, error);
+      throw error;
+    }
   }
 
   /**
@@ -182,8 +214,46 @@ final class Steps {
   private Postponed endWith(Wait.Builder wait, int ownSteps) {
     if (claim.worker == null || running.getReadLockCount() > ownSteps)
       throw new IllegalStateException("a job can wait only in a worker, and not during a step");
-    claim.end(Settlement.newBuilder().setWaitFor(wait));
-    return postpone(ClaimRelease.newBuilder());
+    leaving.lock();
+    try {
+      checkNotSuspended();
+      try {
+        claim.end(Settlement.newBuilder().setWaitFor(wait));
+      } catch (TupletException error) {
+        // The claim has ended, and a catch block must not take that for a failure of the job.
+        if (!TupletException.has(error, "JOB_CANCELLED", "OUTCOME_UNKNOWN")) throw error;
+      }
+      isSuspended = true;
+      return postpone(ClaimRelease.newBuilder());
+    } finally {
+      leaving.unlock();
+    }
+  }
+
+  /** Throws if the calling code must not run a step or end the claim. */
+  void checkCaller() {
+    Scopes.checkOutsideTransaction();
+    checkNotSuspended();
+  }
+
+  /** Ends the handler of a job that waits. In another thread, awaits a wait that is on its way. */
+  void checkNotSuspended() {
+    leaving.lock();
+    leaving.unlock();
+    if (!isSuspended) return;
+    hasRefused = true;
+    // A resource whose close() threw the same instance would cause an IllegalArgumentException.
+    throw new Postponed(ClaimRelease.newBuilder());
+  }
+
+  /** Warns if a suspended handler has gone on. {@code thrown} is null if it has returned. */
+  void handlerEnded(Throwable thrown) {
+    if (!isSuspended || thrown instanceof Postponed && !hasRefused) return;
+    Scopes.warnOnce(
+        "a handler has continued after its job began to wait, although the job has not failed."
+            + " Its results and its calls of the space were ignored, but other effects were not."
+            + " Catch Exception instead of Throwable, and do not call the space in a finally block"
+            + " around a wait.");
   }
 
   /** A step's function can cover the whole batch, and a later batch must not get its result. */
@@ -212,6 +282,7 @@ final class Steps {
     var step = "step \"" + name + "\"";
     if (name.isEmpty() || name.length() > 200)
       throw new Failure("the name of " + step + " must have 1 to 200 characters").noRetry();
+    checkCaller();
     if (postponed != null) throw postponed;
     claim.check();
     if (!begun.add(name))

@@ -31,7 +31,7 @@ final class Take<T extends Record> {
   private List<StoredTuple> found;
 
   Take(Space space, Template<T> template, Duration wait) {
-    Committer.checkOutside(space);
+    Scopes.checkSpaceCall(space);
     this.space = space;
     this.template = template;
     request = TakeRequest.newBuilder().setSpace(space.name()).setTemplate(template.encoded);

@@ -11,20 +11,27 @@ import dev.tuplet.v1.Reply;
 import dev.tuplet.v1.Update;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.Collections;
 import java.util.HashSet;
+import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.function.Function;
 
 /**
  * One run of the function of {@link Space#transact}. Its reads see its earlier changes. Changes are
  * only collected, and take effect at the commit. Use it only in the thread of that function.
  *
  * <p>To wait, or after a conflict, a method throws an Error, which {@code catch (Exception e)} does
- * not catch. If you catch it anyway, the run is still discarded. Such a run can see inconsistent
- * reads, but its result or exception never reaches the caller.
+ * not catch. So do all later calls. If you catch it anyway, the run is still discarded. A run that
+ * reads several partitions can see inconsistent data, but its result or exception then never
+ * reaches the caller.
+ *
+ * <p>Changes return {@code Void}, so that one can be the whole function of {@link
+ * Claim#complete(Claim.Completion)}.
  */
 public final class Transaction extends Reads {
   /** Leaves the function of a run that is discarded. */
@@ -45,7 +52,11 @@ public final class Transaction extends Reads {
     }
 
     Discarded(TupletException conflict, Object missing, ByteString place) {
-      super("the transaction runs again; do not catch this", null, false, false);
+      super(
+          "RUN_DISCARDED: this run of the transaction is discarded; do not catch this",
+          null,
+          false,
+          false);
       this.conflict = conflict;
       this.missing = missing;
       this.place = place;
@@ -62,10 +73,19 @@ public final class Transaction extends Reads {
   final List<Claim<?>> claims = new ArrayList<>();
 
   /** Once it is set, the run is discarded, even if its function catches the error. */
-  Discarded discarded;
+  volatile Discarded discarded;
+
+  /** How long its function has run. */
+  long tookNanos;
 
   /** Null after the function has ended. */
-  volatile Thread thread = Thread.currentThread();
+  private volatile Thread thread = Thread.currentThread();
+
+  /** The error of a call from another thread, which a future can have swallowed. */
+  private volatile TupletException refused;
+
+  /** The records that its reads have returned. */
+  private final Set<Object> seen = Collections.newSetFromMap(new IdentityHashMap<>());
 
   private final Space space;
 
@@ -155,33 +175,34 @@ public final class Transaction extends Reads {
    * Adds a tuple, or a {@link Write}. If another one has its unique key, the transaction fails with
    * {@code KEY_EXISTS}.
    */
-  public void write(Record tuple) {
-    add(Change.newBuilder().setWrite(Write.of(tuple).encode()), tuple);
+  public Void write(Record tuple) {
+    return add(Change.newBuilder().setWrite(Write.of(tuple).encode()), tuple);
   }
 
   /** Calls {@link #write} for each tuple. If one is invalid, adds none. */
-  public void writeMany(List<? extends Record> tuples) {
+  public Void writeMany(List<? extends Record> tuples) {
     var items = tuples.stream().map(tuple -> Write.of(tuple).encode()).toList();
     for (int at = 0; at < items.size(); at++)
       add(Change.newBuilder().setWrite(items.get(at)), tuples.get(at));
+    return null;
   }
 
   /** See {@link Space#put}. */
-  public void put(Record tuple) {
-    add(putting(tuple), null);
+  public Void put(Record tuple) {
+    return add(putting(tuple), null);
   }
 
   /**
    * See {@link Space#update(Template, Map)}. If no tuple matches at the commit, the transaction
    * fails with {@code CONDITION_FAILED}.
    */
-  public void update(Template<?> template, Map<String, ?> values) {
-    add(updating(template, values), template);
+  public Void update(Template<?> template, Map<String, ?> values) {
+    return add(updating(template, values), template);
   }
 
   /** Like {@link #update(Template, Map)}, for one field. */
-  public void update(Template<?> template, String field, Object value) {
-    update(template, Collections.singletonMap(field, value));
+  public Void update(Template<?> template, String field, Object value) {
+    return update(template, Collections.singletonMap(field, value));
   }
 
   /**
@@ -207,8 +228,8 @@ public final class Transaction extends Reads {
   }
 
   /** See {@link Space#delete(Object, Object)}. */
-  public void delete(Object tag, Object key) {
-    add(deleting(tag, key), null);
+  public Void delete(Object tag, Object key) {
+    return add(deleting(tag, key), null);
   }
 
   /**
@@ -219,23 +240,25 @@ public final class Transaction extends Reads {
    * tx.increment(books.where("left", Match.atLeast(1)), "left", -1);
    * }</pre>
    */
-  public void increment(Template<?> template, String field, Number delta) {
-    add(incrementing(template, field, delta, false), template);
+  public Void increment(Template<?> template, String field, Number delta) {
+    return add(incrementing(template, field, delta, false), template);
   }
 
   /** Like {@link #increment}, but without a match, waits for its turn like {@link #read}. */
-  public void incrementOrWait(Template<?> template, String field, Number delta) {
-    add(incrementing(template, field, delta, true), template);
+  public Void incrementOrWait(Template<?> template, String field, Number delta) {
+    return add(incrementing(template, field, delta, true), template);
   }
 
   /**
    * Completes a claim of this space at the commit, such as a claim on a resource for slow work. Its
    * tuple is removed, unless the transaction changes it.
    */
-  public void complete(Claim<?> claim) {
+  public Void complete(Claim<?> claim) {
+    checkOpen();
     claim.check();
     add(Change.newBuilder().setComplete(claim.version), null);
     claims.add(claim);
+    return null;
   }
 
   static Change.Builder putting(Record tuple) {
@@ -270,6 +293,50 @@ public final class Transaction extends Reads {
     throw new IllegalArgumentException("cannot change the nested field " + field);
   }
 
+  <V> V apply(Function<Transaction, V> body) {
+    long beganNanos = System.nanoTime();
+    Scopes.TRANSACTIONS.get().add(space);
+    try {
+      V result = body.apply(this);
+      if (refused != null) throw refused.here();
+      return result;
+    } finally {
+      Scopes.TRANSACTIONS.get().remove(space);
+      thread = null;
+      tookNanos = System.nanoTime() - beganNanos;
+    }
+  }
+
+  /** Writes what the function of {@link Claim#complete(Claim.Completion)} has returned. */
+  void writeReturned(Object returned) {
+    if (returned instanceof Collection<?> all && all.stream().allMatch(this::isNew))
+      writeMany(all.stream().map(Record.class::cast).toList());
+    else if (returned instanceof Collection || isNew(returned))
+      throw TupletException.invalid(
+          "the function of complete can return a list of new tuples, but has returned a single"
+              + " tuple, another list, or tuples that it has read",
+          "Write them with tx.write, or call completeAndGet.");
+  }
+
+  /** Throws if the result of {@link Claim#completeAndGet} looks like tuples to write. */
+  void checkReturned(Object returned) {
+    boolean isTuple = (returned instanceof Tuple || returned instanceof Write) && isNew(returned);
+    if (isTuple || returned instanceof Collection<?> all && all.stream().anyMatch(this::isNew))
+      throw TupletException.invalid(
+          "the function of completeAndGet has returned new tuples, which it would not write",
+          "To write them, call complete. To get them, return them in a record.");
+  }
+
+  private boolean isNew(Object value) {
+    return value instanceof Record && !seen.contains(value);
+  }
+
+  @Override
+  <T extends Record> T noted(T tuple) {
+    seen.add(tuple);
+    return tuple;
+  }
+
   /** After the function: puts the end or the step of a claim before the other changes. */
   void prepend(Change.Builder change) {
     checkOpen();
@@ -288,7 +355,7 @@ public final class Transaction extends Reads {
     checkOpen();
     Space.checkInterrupt();
     var field = request.getDescriptorForType().findFieldByName("transaction");
-    request.setField(field, encoded.build());
+    request.setField(field, encoded.clone().addAllChecks(checks).build());
     try {
       var reply = Sender.join(space.send(request, Duration.ZERO, space.sender.timeout));
       if (!checkOf(reply).isEmpty()) checks.add(checkOf(reply));
@@ -305,10 +372,11 @@ public final class Transaction extends Reads {
     return reply.hasAggregate() ? reply.getAggregate().getCheck() : reply.getRead().getCheck();
   }
 
-  private void add(Change.Builder change, Object condition) {
+  private Void add(Change.Builder change, Object condition) {
     checkOpen();
     encoded.addChanges(change);
     conditions.add(condition);
+    return null;
   }
 
   /** Discards this run, so that it waits. */
@@ -322,10 +390,14 @@ public final class Transaction extends Reads {
   }
 
   private void checkOpen() {
-    if (thread != Thread.currentThread())
-      throw TupletException.invalid(
-          "the transaction has ended, or belongs to another thread",
-          "Use it only inside its function, on the same thread.");
-    if (discarded != null) throw discarded;
+    // A resource whose close() threw the same instance would cause an IllegalArgumentException.
+    if (discarded != null) throw new Discarded(null);
+    if (thread == Thread.currentThread()) return;
+    refused =
+        TupletException.invalid(
+            "the transaction has ended, or belongs to another thread",
+            "Use it only inside its function, on the same thread. To read many keys, call"
+                + " getMany.");
+    throw refused;
   }
 }

@@ -125,7 +125,7 @@ final class Values {
   }
 
   /** With a sealed interface or a type variable, a tuple could be written, but never read. */
-  private static void checkReadable(String component, Type type) {
+  static void checkReadable(String component, Type type) {
     if (type instanceof WildcardType wildcard)
       checkReadable(component, wildcard.getUpperBounds()[0]);
     else if (type instanceof ParameterizedType generic) {

@@ -46,7 +46,7 @@ class GridTest extends ServerTestBase {
     var best = PLAYERS.orderBy("score").descending().where("name", Match.any()).or(PLAYERS);
     assertEquals(bob, space.read(best));
     assertEquals(160L, space.sum(PLAYERS, "score"));
-    assertTrue(space.delete(Player.class, "ann"));
+    assertEquals(1, space.delete(Player.class, "ann"));
     assertEquals(Optional.empty(), space.get(Player.class, "ann"));
   }
 

@@ -4,10 +4,13 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.function.Executable;
 
 /** One server and client for all tests. They run at the same time, so each uses its own tags. */
@@ -16,6 +19,20 @@ abstract class ServerTestBase {
   static final TestServer server = new TestServer();
   static final TupletClient client = connect(server.url());
   static final Space space = client.space("default");
+
+  /** The warnings of all tests. */
+  private static final List<String> warnings = new CopyOnWriteArrayList<>();
+
+  /** The log manager would forget the filter of a logger without a reference. */
+  private static final Logger log = Logger.getLogger("dev.tuplet");
+
+  static {
+    log.setFilter(entry -> warnings.add(entry.getMessage()));
+  }
+
+  static boolean hasWarned(String text) {
+    return warnings.stream().anyMatch(warning -> warning.contains(text));
+  }
 
   static TupletClient connect(String url) {
     return TupletClient.builder().url(url).timeout(Duration.ofMinutes(2)).connect();

@@ -2,15 +2,18 @@ package dev.tuplet;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
@@ -193,12 +196,139 @@ class TransactionTest extends ServerTestBase {
             tx -> {
               for (var call : calls) throwing(TupletException.class, "Use `tx`", call::call);
               assertEquals(0, other.count(stray));
-              var elsewhere = (TupletException) outcome(background(() -> tx.count(stray)));
-              assertEquals("REQUEST_INVALID", elsewhere.reason());
               return tx;
             });
     fails("REQUEST_INVALID", () -> ended.write(Tuple.of("stray")));
     assertEquals(0, space.count(stray));
+  }
+
+  @Test
+  void aCallFromAnotherThreadFailsTheTransactionEvenIfItsFutureIsIgnored() {
+    fails(
+        "REQUEST_INVALID",
+        () -> space.transact(tx -> outcome(background(() -> tx.write(Tuple.of("threaded"))))));
+  }
+
+  @Test
+  void aCallThroughASecondClientWarns() {
+    try (var second = connect(server.url())) {
+      space.transact(tx -> second.space("default").count(Template.of("stray")));
+    }
+    assertTrue(hasWarned("was called inside a transaction"));
+  }
+
+  @Test
+  void aDiscardedRunClosesItsResourcesAndItsLaterCallsThrowErrors() {
+    var never = Template.of("never free");
+    var limiter = new Semaphore(1);
+    var errors = new CopyOnWriteArrayList<Object>();
+    Function<Transaction, Object> body =
+        tx -> {
+          limiter.acquireUninterruptibly();
+          try (AutoCloseable resource = () -> tx.count(never)) {
+            return tx.take(never);
+          } catch (Exception error) {
+            return errors.add(error);
+          } finally {
+            limiter.release();
+            errors.add(outcome(background(() -> tx.count(never))));
+          }
+        };
+    fails("TUPLE_MISSING", () -> space.transactAndGet(SHORT, body));
+    assertEquals(1, limiter.availablePermits());
+    assertTrue(errors.stream().allMatch(Transaction.Discarded.class::isInstance), errors::toString);
+  }
+
+  @Test
+  void aRunThatHasReadAStateWhichNeverExistedRunsAgain() {
+    record End(String name, long at) {}
+    space.define(Definition.of(End.class).key("name").unique());
+    space.writeMany(List.of(new End("head", 0), new End("tail", 2)));
+    Callable<Void> move =
+        () ->
+            space.transactAndGet(
+                tx -> {
+                  tx.put(new End("head", 3));
+                  return tx.put(new End("tail", 5));
+                });
+    var runs = new AtomicInteger();
+    Function<Transaction, Long> walk =
+        tx -> {
+          long tail = tx.get(End.class, "tail").orElseThrow().at();
+          if (runs.incrementAndGet() == 1) outcome(background(move));
+          long sum = 0;
+          for (long at = tx.get(End.class, "head").orElseThrow().at(); at != tail; at++)
+            sum += tx.get(Account.class, "cell " + at).map(Account::cents).orElse(10L);
+          return sum;
+        };
+    assertEquals(20, space.transactAndGet(walk));
+  }
+
+  @Test
+  void anExceptionAfterMoreReadsThanOneRequestCanConfirmReachesTheCaller() {
+    invalid(
+        "the last one",
+        () ->
+            space.transact(
+                tx -> {
+                  for (int at = 0; at <= 1_000; at++) tx.get(Account.class, "unknown " + at);
+                  throw new IllegalArgumentException("the last one");
+                }));
+  }
+
+  @Test
+  void aTimeoutAfterConflictsNamesTheRecord() {
+    space.put(new Account("contended", 0));
+    var builder = TupletClient.builder().url(server.url()).timeout(Duration.ofSeconds(5));
+    Function<Transaction, Object> body =
+        tx -> {
+          cents(tx, "contended");
+          interfere("contended");
+          return cents(tx, "contended");
+        };
+    try (var hasty = builder.connect()) {
+      var error = fails("CONFLICT", () -> hasty.space("default").transactAndGet(body));
+      assertTrue(error.getMessage().matches(".*timed out after.*account.*"), error::getMessage);
+    }
+  }
+
+  @Test
+  void aChangeOfADelayedJobDoesNotStartIt() {
+    record Erase(long user, String note, Optional<String> by) {}
+    var erasures = Template.of(Erase.class).where("user", 1);
+    space.define(Definition.of(Erase.class).key("user").unique());
+    space.write(Write.of(new Erase(1, "", Optional.empty())).delay(Duration.ofDays(30)));
+    space.transact(tx -> tx.put(new Erase(1, "call", tx.get(Erase.class, 1).orElseThrow().by())));
+    assertTrue(space.update(erasures, Map.of("note", "confirmed", "by", "ann")));
+    invalid("expected java.lang.String", () -> space.update(erasures, "note", 5));
+    var changed = new Erase(1, "confirmed", Optional.of("ann"));
+    assertEquals(List.of(changed), space.readMany(erasures, State.DELAYED));
+  }
+
+  @Test
+  void theListsAndMapsOfARecordThatWasReadAreUnmodifiable() {
+    record Cart(List<List<String>> items, Map<String, Object> notes) {}
+    space.write(new Cart(List.of(List.of("tea")), Map.of("gifts", List.of(1))));
+    var cart = space.transactAndGet(tx -> tx.read(Template.of(Cart.class)));
+    for (var list : List.of(cart.items(), cart.items().get(0), (List<?>) cart.notes().get("gifts")))
+      assertThrows(UnsupportedOperationException.class, list::clear);
+    assertThrows(UnsupportedOperationException.class, cart.notes()::clear);
+  }
+
+  @Test
+  void theFunctionOfCompleteCannotReturnTuplesThatAreDropped() throws Exception {
+    record Ship(long id) {}
+    var ships = Template.of(Ship.class);
+    space.writeMany(List.of(Tuple.of("sale"), Tuple.of("sale"), new Ship(0)));
+    try (var claim = space.claim(Template.of("sale"))) {
+      fails("REQUEST_INVALID", () -> claim.complete(tx -> new Ship(1)));
+      fails("REQUEST_INVALID", () -> claim.complete(tx -> List.of("ship", 1)));
+      fails("REQUEST_INVALID", () -> claim.complete(tx -> tx.readMany(ships)));
+      fails("REQUEST_INVALID", () -> claim.completeAndGet(tx -> List.of(new Ship(1))));
+      claim.complete(tx -> List.of(new Ship(1)));
+    }
+    space.claim(Template.of("sale")).complete(tx -> tx.take(ships.where("id", 0)));
+    assertEquals(List.of(new Ship(1)), space.readMany(ships));
   }
 
   @Test

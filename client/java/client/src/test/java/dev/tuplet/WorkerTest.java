@@ -2,12 +2,14 @@ package dev.tuplet;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.tuplet.v1.SpaceQuotas;
 import dev.tuplet.v1.SpaceSettings;
 import java.io.IOException;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
@@ -17,6 +19,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
 
 /** Claims, and the workers that run handlers for them. */
 class WorkerTest extends ServerTestBase {
@@ -39,21 +42,143 @@ class WorkerTest extends ServerTestBase {
   }
 
   @Test
+  void claimManyWaitsOnlyForItsMinimumAndEachClaimEndsSeparately() throws Exception {
+    var parts = Template.of("part", Long.class);
+    assertEquals(List.of(), space.claimMany(parts, 5));
+    space.write(Tuple.of("part", 1));
+    assertEquals(List.of(), space.claimMany(parts, 2, 5, SHORT));
+    var claiming = background(() -> space.claimMany(parts, 3, 3));
+    space.writeMany(List.of(Tuple.of("part", 2), Tuple.of("part", 3), Tuple.of("part", 4)));
+    var claims = claiming.get();
+    assertEquals(3, claims.size());
+    claims.get(0).complete();
+    claims.forEach(Claim::close);
+    assertEquals(3, space.count(parts, State.READY));
+    invalid("min must be", () -> space.claimMany(parts, 3, 2));
+  }
+
+  @Test
+  void deleteWithAStateKeepsTheOtherMatches() throws Exception {
+    var letters = Template.of("letter", Long.class);
+    space.writeMany(List.of(Tuple.of("letter", 1), Tuple.of("letter", 2)));
+    space.claim(letters).fail(new Failure("no address").noRetry());
+    assertEquals(1, space.delete(letters, State.DEAD));
+    assertEquals(1, space.delete(letters, "enough"));
+  }
+
+  @Test
+  void aStepReturnsWhatItsFunctionHasReturnedOrRefusesIt() throws Exception {
+    var at = Instant.ofEpochSecond(1, 2);
+    var pair = Tuple.of("pair", at);
+    var line = new Line("tea", 2);
+    space.write(Tuple.of("typed"));
+    for (int attempt = 0; attempt < 2; attempt++)
+      try (var claim = space.claim(Template.of("typed"))) {
+        assertEquals(at, claim.step("at", Instant.class, key -> at));
+        assertEquals(pair, claim.step("pair", Tuple.class, key -> pair));
+        assertEquals(line, claim.transact("line", Line.class, tx -> line));
+        if (attempt == 0) continue;
+        assertEquals(line, claim.steps().get("line").result(Line.class));
+        invalid("cannot store a result", () -> claim.step("any", Record.class, key -> line));
+        throwing(Failure.class, "Line.class", () -> claim.transact("a", Object.class, tx -> line));
+        throwing(Failure.class, "Tuple.class", () -> claim.step("b", Object.class, key -> pair));
+      }
+  }
+
+  @Test
+  void aRenamedWaitFails() throws Exception {
+    var approval = Template.of("approval");
+    space.writeMany(List.of(Tuple.of("request"), Tuple.of("approval")));
+    var failure = new CompletableFuture<Throwable>();
+    var options = WorkerOptions.defaults().onFailure((error, job) -> failure.complete(error));
+    Handler<Tuple> handler =
+        claim -> {
+          claim.waitFor(claim.steps().isEmpty() ? "old" : "new", approval);
+          return null;
+        };
+    try (var worker = space.worker(Template.of("request"), options, handler)) {
+      assertTrue(TupletException.has(failure.get(), "STEP_CHANGED"));
+    }
+  }
+
+  @Test
+  void aSuspendedHandlerClosesItsResourcesAndCanChangeNothing() throws Exception {
+    var refund = Tuple.of("refund");
+    var errors = new CopyOnWriteArrayList<Object>();
+    space.write(Tuple.of("suspended"));
+    Handler<Tuple> handler =
+        claim -> {
+          List<Executable> calls =
+              List.of(
+                  () -> space.write(refund),
+                  () -> space.transact(tx -> tx.write(refund)),
+                  () -> claim.step("refund", key -> {}),
+                  () -> claim.complete(refund),
+                  () -> claim.fail(new Exception()),
+                  () -> claim.extend(SHORT));
+          try (AutoCloseable resource = () -> space.write(refund)) {
+            claim.sleep("nap", Duration.ofDays(1));
+          } catch (Exception error) {
+            errors.add(error);
+          } finally {
+            for (var call : calls) errors.add(assertThrows(Throwable.class, call));
+            errors.add(outcome(background(() -> claim.step("late", Long.class, key -> 1L))));
+          }
+          return null;
+        };
+    try (var worker = space.worker(Template.of("suspended"), handler)) {
+      until(() -> errors.size() >= 7);
+    }
+    assertTrue(errors.stream().allMatch(Steps.Postponed.class::isInstance), errors::toString);
+    assertEquals(0, space.count(Template.of("refund")));
+    assertEquals(1, space.count(Template.of("suspended"), State.DELAYED));
+  }
+
+  @Test
+  void anOldWorkerKeepsTheFieldThatANewProgramHasAdded() throws Exception {
+    @Tag("purchase")
+    record Old(long id, String stage) {}
+    record Purchase(long id, String stage, Optional<String> coupon) {}
+    space.define(Definition.of(Old.class).key("id"));
+    space.define(Definition.of(Purchase.class).key("id").version(2));
+    var fresh = Template.of(Old.class).where("stage", "new");
+    try (var worker = space.worker(fresh, job -> List.of(new Old(job.tuple().id(), "checked")))) {
+      space.write(new Purchase(1, "new", Optional.of("HALF")));
+      var checked = space.read(Template.of(Purchase.class).where("stage", "checked"));
+      assertEquals(Optional.of("HALF"), checked.coupon());
+    }
+  }
+
+  @Test
+  void theEventOfACancelledJobHasItsOutcome() throws Exception {
+    var jobs = Template.of("outcome");
+    var events = space.readers().create("outcomes", jobs, Event.Kind.CANCELLED);
+    var event = new CompletableFuture<Event<Tuple>>();
+    try (var subscription = space.notify(jobs, event::complete, Event.Kind.CANCELLED)) {
+      space.write(Tuple.of("outcome"));
+      space.cancel(jobs);
+      assertEquals(Optional.empty(), space.takeIfExists(jobs));
+      assertEquals(Jobs.Outcome.CANCELLED, event.get().outcome());
+      assertEquals(Jobs.Outcome.CANCELLED, space.take(events).outcome());
+    }
+  }
+
+  @Test
   void aClaimIsStillWatchedAfterARejectedOutcome() throws Exception {
     space.write(Tuple.of("rejected"));
     try (var claim = space.claim(Template.of("rejected"))) {
       fails("VALUE_INVALID", () -> claim.complete(Tuple.of()));
-      space.cancel(Template.of("rejected"));
+      space.delete(Template.of("rejected"));
       until(() -> claim.lost().isPresent());
     }
   }
 
   @Test
-  void completingAStoppedClaimEndsIt() throws Exception {
-    var template = Template.of("stopped claim");
-    space.write(Tuple.of("stopped claim"));
+  void completingACancelledClaimEndsIt() throws Exception {
+    var template = Template.of("cancelled claim");
+    space.write(Tuple.of("cancelled claim"));
     var claim = space.claim(template);
-    space.jobs().stop(template, "no longer needed");
+    space.cancel(template, "no longer needed");
     claim.loss.get();
     fails("JOB_CANCELLED", () -> claim.complete(List.of()));
     until(() -> space.count(template, State.CLAIMED) == 0);
@@ -248,6 +373,7 @@ class WorkerTest extends ServerTestBase {
     try (var worker = space.worker(Template.of("sleepy"), handler)) {
       assertEquals("rested", space.take(Template.of("awake", String.class)).get(1));
     }
+    until(() -> hasWarned("a handler has continued"));
   }
 
   @Test

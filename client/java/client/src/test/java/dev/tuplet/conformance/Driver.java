@@ -41,6 +41,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 
 /** Turns the commands of the conformance suite into calls: see client/conformance/README.md. */
@@ -227,17 +228,17 @@ public final class Driver {
                       event.tuple()));
       case "worker" -> keep(c, worker(c, space));
       default -> {
-        return c.has("tupleId") ? (changeOne(c, space) ? 1 : 0) : query(c, space);
+        return c.has("tupleId") ? changeOne(c, space) : query(c, space);
       }
     }
     return null;
   }
 
-  private static boolean changeOne(Command c, Space space) {
+  private static long changeOne(Command c, Space space) {
     long id = c.number("tupleId");
     return switch (c.text("op")) {
-      case "cancel" -> space.cancel(id);
-      case "jobs.stop" -> space.jobs().stop(id, c.text("reason"));
+      case "cancel" -> space.cancel(id, c.text("reason"));
+      case "delete" -> space.deleteById(id);
       default -> space.jobs().redrive(id);
     };
   }
@@ -255,7 +256,9 @@ public final class Driver {
         yield object("tuples", page.tuples(), "cursor", page.cursor());
       }
       case "definitions" -> space.definitions().stream().map(Driver::describe).toList();
-      case "delete" -> space.delete(c.get("tag"), c.get("key"));
+      case "delete" ->
+          c.has("tag") ? space.delete(c.get("tag"), c.get("key")) : space.delete(c.template());
+      case "update" -> space.update(c.template(), c.text("field"), c.get("value"));
       case "increment" -> {
         var field = c.text("field");
         long delta = c.number("delta");
@@ -264,9 +267,8 @@ public final class Driver {
             ? space.incrementOrWait(c.template(), field, delta, c.time("waitMs"))
             : space.increment(c.template(), field, delta);
       }
-      case "cancel" -> space.cancel(c.template());
+      case "cancel" -> space.cancel(c.template(), c.text("reason"));
       case "jobs.redrive" -> space.jobs().redrive(c.template());
-      case "jobs.stop" -> space.jobs().stop(c.template(), c.text("reason"));
       case "jobs.history" ->
           space.jobs().history(c.template(), 10_000).stream()
               .map(job -> object("tuple", job.tuple(), "outcome", job.outcome()))
@@ -357,6 +359,10 @@ public final class Driver {
       case "tx.writeMany" -> tx.writeMany(toTuples(c.get("tuples")));
       case "tx.put" -> tx.put(c.write());
       case "tx.delete" -> tx.delete(c.get("tag"), c.get("key"));
+      case "tx.update" -> tx.update(c.template(), c.text("field"), c.get("value"));
+      case "tx.cancel" -> {
+        return tx.cancel(c.template(), c.text("reason"));
+      }
       case "tx.increment" -> {
         if (c.has("wait")) tx.incrementOrWait(c.template(), c.text("field"), c.number("delta"));
         else tx.increment(c.template(), c.text("field"), c.number("delta"));
@@ -390,8 +396,11 @@ public final class Driver {
     var name = c.text("name");
     switch (c.text("op")) {
       case "claim.complete" -> {
-        if (!c.has("results")) return claim.completeAndGet(transaction(c));
+        if (!c.has("results")) return complete(c, claim);
         claim.complete(toTuples(c.get("results")));
+      }
+      case "claim.idempotencyKey" -> {
+        return claim.idempotencyKey();
       }
       case "claim.fail" -> claim.fail(failure(c, c.text("reason")));
       case "claim.release" -> claim.release();
@@ -411,11 +420,22 @@ public final class Driver {
           var until = Instant.ofEpochMilli(c.number("until"));
           return claim.waitUntil(name, c.template(), 1, until).stream().findFirst();
         }
-        return claim.waitFor(name, c.template(), 1, c.time("timeoutMs")).stream().findFirst();
+        return claim.waitFor(name, c.template(), 1, c.time("waitMs")).stream().findFirst();
       }
       default -> throw new UnsupportedOperationException(c.text("op"));
     }
     return null;
+  }
+
+  /** In Java, the function either returns tuples to write, or a value for its caller. */
+  private static Object complete(Command c, Claim<Tuple> claim) {
+    var value = new AtomicReference<Object>();
+    claim.complete(
+        tx -> {
+          value.set(transaction(c).apply(tx));
+          return value.get() instanceof List ? toTuples(value.getAndSet(null)) : null;
+        });
+    return value.get();
   }
 
   private static Worker worker(Command c, Space space) {

@@ -1,0 +1,49 @@
+package dev.tuplet;
+
+import java.lang.System.Logger.Level;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+
+/**
+ * Knows whether this thread runs a transaction or a handler, and rejects the calls that it must not
+ * make. Other threads inherit nothing, because a pool also uses them for unrelated work.
+ */
+final class Scopes {
+  /** The spaces whose transactions run their functions in this thread. */
+  static final ThreadLocal<List<Space>> TRANSACTIONS = ThreadLocal.withInitial(ArrayList::new);
+
+  /** The steps of the job whose handler runs in this thread, or null. */
+  static final ThreadLocal<Steps> HANDLER = new ThreadLocal<>();
+
+  private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
+
+  private Scopes() {}
+
+  /** In a transaction, a call of its space would be repeated with each run, and not protected. */
+  static void checkSpaceCall(Space space) {
+    for (var open : TRANSACTIONS.get()) {
+      if (!open.name().equals(space.name()) || !open.sender.hasServersOf(space.sender)) continue;
+      var text = "the space was called inside a transaction, but the call is not a part of it";
+      var fix = "Use `tx`, or move the call out of the function.";
+      if (open.sender == space.sender) throw TupletException.invalid(text, fix);
+      // Tests provoke a conflict with a second client.
+      warnOnce(text + ". " + fix);
+    }
+    if (HANDLER.get() != null) HANDLER.get().checkNotSuspended();
+  }
+
+  /** A step or an end of a claim would take effect even if the run is discarded. */
+  static void checkOutsideTransaction() {
+    if (TRANSACTIONS.get().isEmpty()) return;
+    throw TupletException.invalid(
+        "a claim was called inside a transaction, but the call is not a part of it",
+        "Call it before or after the transaction.");
+  }
+
+  /** Logs a warning that would otherwise repeat for each job. */
+  static void warnOnce(String warning) {
+    if (WARNED.add(warning)) Sender.LOG.log(Level.WARNING, warning);
+  }
+}
