@@ -94,6 +94,10 @@ function toTemplate(fields: Tuple): Tuple {
   }) as Tuple;
 }
 
+function target({ tupleId, template }: Command): Tuple | { id: number } {
+  return tupleId ? { id: tupleId } : toTemplate(template);
+}
+
 /** Returns the signal that the command `abort` aborts. */
 function abortable({ id }: Command): AbortSignal {
   const aborter = new AbortController();
@@ -133,26 +137,22 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   put: (c, { space }) => space.put(c.tuple, options(c)),
   get: (c, { space }) => space.get(c.tag, c.key),
   getMany: (c, { space }) => space.getMany(c.tag, c.keys),
-  delete: (c, { space }) => space.delete(c.tag, c.key),
+  delete: (c, { space }) => (c.tag ? space.delete(c.tag, c.key) : space.delete(target(c))),
+  update: (c, { space }) => space.update(toTemplate(c.template), { [c.field]: c.value as string }),
   increment: (c, { space }) =>
     space.increment(toTemplate(c.template), c.field, c.delta, {
       ...options(c),
       signal: abortable(c),
     }),
   count: (c, { space }) => space.count(toTemplate(c.template)),
-  cancel: (c, { space }) =>
-    c.tupleId ? space.delete(c.tupleId).then(Number) : space.delete(toTemplate(c.template)),
+  cancel: (c, { space }) => space.cancel(target(c), { reason: c.reason }),
   async 'jobs.redrive'(c, { space }) {
     if (!c.tupleId) return space.jobs.redrive(toTemplate(c.template));
     // This SDK needs a tuple that it has read.
     const all = await space.readMany([t.any, t.rest], { states: ['claimed', 'dead'] });
     const meta = all.map((each) => metaOf(each)).find((each) => each?.id === c.tupleId);
-    return meta && Number(await space.jobs.redrive(meta));
+    return meta && space.jobs.redrive(meta);
   },
-  'jobs.stop': (c, { space }) =>
-    c.tupleId
-      ? space.cancel(c.tupleId, { reason: c.reason }).then(Number)
-      : space.cancel(toTemplate(c.template), { reason: c.reason }),
   async 'jobs.history'(c, { space }) {
     const jobs = [];
     for await (const { tuple, outcome } of space.jobs.history(toTemplate(c.template)))
@@ -177,6 +177,8 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   'tx.writeMany': (c, { tx }) => tx.writeMany(c.tuples),
   'tx.put': (c, { tx }) => tx.put(c.tuple, options(c)),
   'tx.delete': (c, { tx }) => tx.delete(c.tag, c.key),
+  'tx.update': (c, { tx }) => tx.update(toTemplate(c.template), { [c.field]: c.value as string }),
+  'tx.cancel': (c, { tx }) => tx.cancel(toTemplate(c.template), { reason: c.reason }),
   'tx.increment': (c, { tx }) => tx.increment(toTemplate(c.template), c.field, c.delta, options(c)),
   'tx.complete': (c, { tx }) => tx.complete((objects.get(c.claim) as Created).claim),
   'schedules.set': (c, { space }) =>
@@ -216,6 +218,7 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   'claim.fail': (c, { claim }) => claim.fail(c.reason, options(c)),
   'claim.release': (_, { claim }) => claim.release(),
   'claim.transact': (c, { claim }) => claim.transact(c.name, transaction(c)),
+  'claim.idempotencyKey': (_, { claim }) => claim.idempotencyKey,
   'claim.extend': (c, { claim }) => claim.extend(c.ms),
   'claim.step': (c, { claim }) =>
     claim.step(c.name, (key) => serve<string>({ event: 'step', of: c.id, key }, [claim])),

@@ -134,6 +134,16 @@ export const callFeatures: Features = {
         t.like(await events.next('notified'), { kind, tuple: job });
     },
 
+    async '`delete` has the event and the outcome `deleted`'(t, f) {
+      const client = await f.connect();
+      await f.space.write(job);
+      const events = await client.create('notify', { template });
+      await client.call('delete', { template });
+      t.like(await events.next('notified'), { kind: 'deleted', tuple: job });
+      const history = () => client.call('jobs.history', { template });
+      await f.until(history, [{ tuple: job, outcome: 'deleted' }]);
+    },
+
     async 'events continue after a lost connection, without a gap or a repetition'(t, f) {
       const events = await (await f.connect()).create('notify', { template });
       for (const tuple of numberedJobs(3)) {

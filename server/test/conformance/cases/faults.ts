@@ -179,7 +179,7 @@ export const faultFeatures: Features = {
       t.is(metaOf(await f.space.take(job))?.failures, 0);
     },
 
-    async 'a worker learns of a cancellation that it has missed'(_, f) {
+    async 'a worker learns of a deletion that it has missed'(_, f) {
       const { run } = await f.startJob();
       f.proxy.dropAnswers();
       await f.space.delete(job);

@@ -102,8 +102,8 @@ export const gridFeatures: Features = {
       const found = await client.call('getMany', { tag: 'user', keys: ['x', 'bob', 'y', 'ann'] });
       t.deepEqual(found, [null, ['user', 'bob', 2], null, ['user', 'ann', 3]]);
       t.deepEqual(await client.call('getMany', { tag: 'user', keys: [] }), []);
-      t.true(await client.call('delete', ann));
-      t.false(await client.call('delete', ann));
+      t.is(await client.call('delete', ann), 1);
+      t.is(await client.call('delete', ann), 0);
       t.is(await client.call('get', ann), null);
       await f.expect([['user', 'bob', 2]]);
     },
@@ -115,16 +115,25 @@ export const gridFeatures: Features = {
       await client.call('define', { tags: ['stock'], definition: { key: [1, 2], unique: true } });
       await client.call('put', { tuple });
       t.deepEqual(await client.call('get', key), tuple);
-      t.true(await client.call('delete', key));
+      t.is(await client.call('delete', key), 1);
     },
 
-    async 'each `put` sets the lease again'(_, f) {
+    async '`put` keeps the lease, unless it sets a new one'(_, f) {
       const client = await connectWithUsers(f);
-      await client.call('put', { tuple: ['user', 'ann', 1], leaseMs: 1_000 });
-      await client.call('put', { tuple: ['user', 'ann', 2] });
-      await client.call('put', { tuple: ['user', 'bob', 1] });
-      await client.call('put', { tuple: ['user', 'bob', 2], leaseMs: 1_000 });
+      await client.call('put', { tuple: ['user', 'ann', 1], leaseMs: 2_000 });
+      await client.call('put', { tuple: ['user', 'ann', 2], leaseMs: 600_000 });
+      await client.call('put', { tuple: ['user', 'bob', 1], leaseMs: 2_000 });
+      await client.call('put', { tuple: ['user', 'bob', 2] });
       await f.expect([['user', 'ann', 2]]);
+    },
+
+    async '`update` sets a field if its template matches, and keeps the delay'(t, f) {
+      const client = await connectWithUsers(f);
+      await f.space.write(['user', 'ann', 1, 'oslo'], { delayMs: 600_000 });
+      const change = { template: ['user', 'ann', 1, '?'], field: 2, value: 2 };
+      t.true(await client.call('update', change));
+      t.false(await client.call('update', change));
+      await f.expect([['user', 'ann', 2, 'oslo']], 'delayed');
     },
 
     async 'a write fails with KEY_EXISTS'(t, f) {

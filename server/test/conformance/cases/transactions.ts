@@ -78,6 +78,32 @@ export const transactionFeatures: Features = {
       await f.expect([stock(3), ink, done]);
     },
 
+    async '`tx.update` sets a field at the commit'(t, f) {
+      const transaction = transact(await connectWithStock(f, 5), async (tx) => {
+        await tx.call('tx.update', { template: stock(5), field: 2, value: 7 });
+        t.is(await pensIn(tx), 7);
+        await f.expect([stock(5)]);
+      });
+      await transaction.value();
+      await f.expect([stock(7)]);
+    },
+
+    async '`tx.cancel` counts each job once, and cancels it at the commit'(t, f) {
+      const { client, worker, run } = await f.startJob({ onDead: true });
+      const cancel = (tx: Remote) => tx.call('tx.cancel', { template, reason: 'refund' });
+      const twice = async (tx: Remote) => `${await cancel(tx)} ${await cancel(tx)}`;
+      const failing = transact(client, (tx) => twice(tx).then((all) => Promise.reject(all)));
+      await t.throwsAsync(failing.value(), { message: /1 0/ });
+      t.is(await transact(client, twice).value(), '1 0');
+      t.is(await transact(client, twice).value(), '0 0');
+      await run.next('interrupted');
+      run.return();
+      const ending = await worker.run('dead');
+      t.is(ending.event.reason, 'refund');
+      ending.return([done]);
+      await f.expect([done]);
+    },
+
     async 'a function that throws changes nothing'(t, f) {
       const transaction = transact(await connectWithStock(f, 5), async (tx) => {
         await tx.call('tx.get', pens);
@@ -124,6 +150,7 @@ export const transactionFeatures: Features = {
       const client = await connectWithStock(f, 0);
       for (const [reason, op, args] of [
         ['CONDITION_FAILED', 'tx.increment', { template: stock(1), field: 2, delta: -1 }],
+        ['CONDITION_FAILED', 'tx.update', { template: stock(1), field: 2, value: 0 }],
         ['KEY_EXISTS', 'tx.write', { tuple: stock(1) }],
       ] as const) {
         const [transaction, tx] = await begin(client);
@@ -222,6 +249,28 @@ export const transactionFeatures: Features = {
       await worker.call('close');
       t.is(worker.received('handler').length, 1);
       t.deepEqual(worker.received('failure'), []);
+    },
+
+    async 'the tuples that the function of `claim.complete` returns are written'(_, f) {
+      const { run } = await f.startJob();
+      const [completion, tx] = await begin(run, 'claim.complete');
+      await tx.call('tx.write', { tuple: seat });
+      tx.return([done]);
+      await completion.value();
+      run.return();
+      await f.expect([seat, done]);
+    },
+
+    async 'a step or an end of a claim inside a transaction is an error'(t, f) {
+      await f.space.write(job);
+      const claim = await (await f.connect()).create('claim', { template });
+      const [completion, tx] = await begin(claim, 'claim.complete');
+      const args = { ...claim.address, name: 'charge', reason: 'busy', results: [], catch: true };
+      for (const op of ['step', 'transact', 'complete', 'fail', 'release'])
+        t.is(await tx.reject(`claim.${op}`, args), 'REQUEST_INVALID', op);
+      tx.return([done]);
+      await completion.value();
+      await f.expect([done]);
     },
 
     async 'after a failed condition, the claim continues, also on a new connection'(t, f) {
@@ -336,7 +385,7 @@ export const transactionFeatures: Features = {
       await f.expect([done]);
     },
 
-    async 'a stopped job commits nothing, and goes to `onDead`'(t, f) {
+    async 'a cancelled job commits nothing, and goes to `onDead`'(t, f) {
       const { worker, run } = await f.startJob({ onDead: true });
       const [, tx] = await begin(run, 'claim.transact', { name: 'hold' });
       await tx.call('tx.write', { tuple: seat });
@@ -369,6 +418,40 @@ export const transactionFeatures: Features = {
       t.deepEqual(second.tuples, [stock(4)]);
       second.return();
       await f.expect([done]);
+    },
+
+    async 'a job with a step is retried with its old tuple, and then starts over'(t, f) {
+      const worker = await (await connectWithStock(f, 5)).create('worker', stocks);
+      const run = await worker.run();
+      const step = run.send('claim.step', { name: 'debit' });
+      (await step.run('step')).return('debited 5');
+      await step.value();
+      await f.space.put(stock(4), { delayMs: 0 });
+      run.throw('busy', { retryInMs: 1 });
+      const retry = await worker.run();
+      t.deepEqual(retry.tuples, [stock(5)]);
+      t.is(await retry.call('claim.step', { name: 'debit' }), 'debited 5');
+      retry.return([done]);
+      const next = await worker.run();
+      t.deepEqual(next.tuples, [stock(4)]);
+      (await next.send('claim.step', { name: 'debit' }).run('step')).return('debited 4');
+      next.return();
+      await f.expect([done]);
+    },
+
+    async 'the idempotency key is the same in a retry, and new after a debounced put'(t, f) {
+      const worker = await (await connectWithStock(f, 5)).create('worker', stocks);
+      const run = await worker.run();
+      const key = await run.call('claim.idempotencyKey');
+      t.regex(String(key), /^\d+-\d+$/);
+      run.throw('busy', { retryInMs: 1 });
+      const retry = await worker.run();
+      t.is(await retry.call('claim.idempotencyKey'), key);
+      await f.space.put(stock(4), { delayMs: 0 });
+      retry.return();
+      const next = await worker.run();
+      t.not(await next.call('claim.idempotencyKey'), key);
+      next.return();
     },
   },
 };

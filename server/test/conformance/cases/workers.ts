@@ -210,11 +210,11 @@ export const workerFeatures: Features = {
     },
   },
 
-  cancel: {
-    async '`cancel` removes jobs in any state, and interrupts their handlers'(t, f) {
+  delete: {
+    async '`delete` removes jobs in any state, and interrupts their handlers'(t, f) {
       const { client, worker, run } = await f.startJob();
       await f.space.writeMany(numberedJobs(2), { delayMs: [0, 600_000] });
-      t.is(await client.call('cancel', { template }), 3);
+      t.is(await client.call('delete', { template }), 3);
       await run.next('interrupted');
       run.throw('interrupted');
       await f.space.write(job);
@@ -223,7 +223,7 @@ export const workerFeatures: Features = {
       t.deepEqual(worker.received('failure'), []);
     },
 
-    async '`cancel`, `jobs.stop` and `jobs.redrive` can change one of two equal jobs'(t, f) {
+    async '`delete`, `cancel` and `jobs.redrive` can change one of two equal jobs'(t, f) {
       const { client, worker, run } = await f.startJob();
       const one = {
         tupleId: metaOf((await f.space.readIfExists(job)) ?? [])?.id,
@@ -235,18 +235,19 @@ export const workerFeatures: Features = {
       await f.expect([job], 'dead');
       t.is(await client.call('jobs.redrive', one), 1);
       const again = await worker.run();
-      t.is(await client.call('jobs.stop', one), 1);
-      await again.next('interrupted');
       t.is(await client.call('cancel', one), 1);
+      await again.next('interrupted');
       t.is(await client.call('cancel', one), 0);
+      t.is(await client.call('delete', one), 1);
+      t.is(await client.call('delete', one), 0);
       again.return();
       await f.expect([job]);
       await f.expect([job], 'delayed');
     },
 
-    async '`cancel` removes more jobs than one request can'(t, f) {
+    async '`delete` removes more jobs than one request can'(t, f) {
       for (const count of [1_000, 1_000, 500]) await f.space.writeMany(numberedJobs(count));
-      t.is(await (await f.connect()).call('cancel', { template }), 2_500);
+      t.is(await (await f.connect()).call('delete', { template }), 2_500);
       await f.expect([]);
     },
   },

@@ -1,4 +1,5 @@
 /** Cases for long jobs: steps, waits, and the ways in which they end early. */
+import { metaOf } from '@tuplet/client';
 import { allowMistake, done, type Features, job, template } from '../fixture.ts';
 
 const charge = { name: 'charge' };
@@ -63,8 +64,8 @@ export const workflowFeatures: Features = {
       f.expectRuns(worker, 'handler', 3);
     },
 
-    async '`claim.waitFor` returns no tuple after `timeoutMs`'(t, f) {
-      const approval = { name: 'approval', template: ['approval', 1], timeoutMs: 300 };
+    async '`claim.waitFor` returns no tuple after `waitMs`'(t, f) {
+      const approval = { name: 'approval', template: ['approval', 1], waitMs: 300 };
       const worker = await f.serveJob(async (run) => {
         t.is(await run.call('claim.waitFor', approval), null);
         return [done];
@@ -83,7 +84,7 @@ export const workflowFeatures: Features = {
       await second.call('claim.sleep', { name: 'nap', until: until + 3_600_000 });
       second.send('claim.waitFor', { ...approval, until });
       worker.serve('handler', async (next) => {
-        t.is(await next.call('claim.waitFor', { ...approval, timeoutMs: -5 }), null);
+        t.is(await next.call('claim.waitFor', { ...approval, waitMs: -5 }), null);
         return [done];
       });
       await f.expect([done]);
@@ -91,7 +92,7 @@ export const workflowFeatures: Features = {
     },
 
     async 'a wait whose time is over takes a match that is there'(t, f) {
-      const veto = { name: 'veto', template: ['veto', 1], timeoutMs: -5 };
+      const veto = { name: 'veto', template: ['veto', 1], waitMs: -5 };
       await f.space.write(['veto', 1]);
       await f.serveJob(async (run) => {
         t.deepEqual(await run.call('claim.waitFor', veto), ['veto', 1]);
@@ -118,7 +119,7 @@ export const workflowFeatures: Features = {
     },
   },
 
-  '`onDead`, stops and deadlines': {
+  '`onDead`, `cancel` and deadlines': {
     async '`onDead` gets a job that has failed too often, and runs again if it throws'(t, f) {
       const { worker, run } = await f.startJob({ onDead: true, maxErrors: 1 });
       run.throw('no paper');
@@ -130,9 +131,9 @@ export const workflowFeatures: Features = {
       await f.expect([undone]);
     },
 
-    async '`jobs.stop` interrupts the handler, and only `onDead` writes results'(t, f) {
+    async '`cancel` interrupts the handler, and only `onDead` writes results'(t, f) {
       const { client, worker, run } = await f.startJob({ onDead: true });
-      t.is(await client.call('jobs.stop', { template, reason: 'refund' }), 1);
+      t.is(await client.call('cancel', { template, reason: 'refund' }), 1);
       await run.next('interrupted');
       run.return([done]);
       const ending = await worker.run('dead');
@@ -142,7 +143,7 @@ export const workflowFeatures: Features = {
       t.deepEqual(worker.received('failure'), []);
     },
 
-    async 'after a stop, a running step stores its result, and only `onDead` begins steps'(t, f) {
+    async 'after a cancel, a running step stores its result, and only `onDead` begins steps'(t, f) {
       const { worker, run } = await f.startJob({ onDead: true });
       const running = await run.send('claim.step', charge).run('step');
       await f.space.cancel(job, { reason: 'refund' });
@@ -157,7 +158,7 @@ export const workflowFeatures: Features = {
       await f.expect([undone]);
     },
 
-    async 'a stop lets a step that waits finish, and also interrupts its handler'(t, f) {
+    async 'a cancel lets a step that waits finish, and also interrupts its handler'(t, f) {
       const { worker, run } = await f.startJob({ onDead: true });
       const running = await run.send('claim.step', charge).run('step');
       await Promise.all([
@@ -172,13 +173,25 @@ export const workflowFeatures: Features = {
       ending.return();
     },
 
-    async 'without `onDead`, a stopped job is dead'(t, f) {
-      const { worker, run } = await f.startJob();
+    async 'without `onDead`, a cancelled job is removed'(t, f) {
+      const { client, worker, run } = await f.startJob();
       await f.space.cancel(job, { reason: 'refund' });
       await run.next('interrupted');
       run.throw('interrupted');
-      await f.expect([job], 'dead');
+      await f.expect([]);
+      const history = () => client.call('jobs.history', { template });
+      await f.until(history, [{ tuple: job, outcome: 'cancelled' }]);
       t.deepEqual(worker.received('failure'), []);
+    },
+
+    async 'without `onDead`, a cancelled job is dead if a step has begun'(t, f) {
+      const { run } = await f.startJob();
+      const running = await run.send('claim.step', charge).run('step');
+      await f.space.cancel(job, { reason: 'refund' });
+      running.throw('no answer');
+      await f.expect([job], 'dead');
+      const dead = await f.space.readIfExists(job, { states: ['dead'] });
+      t.deepEqual(metaOf(dead ?? [])?.job?.begunSteps, ['charge']);
     },
 
     async '`onDead` gets the jobs that have missed `deadlineMs`, those of a batch at once'(t, f) {
