@@ -250,7 +250,9 @@ final class Steps {
   void handlerEnded(Throwable thrown) {
     if (!isSuspended || thrown instanceof Postponed && !hasRefused) return;
     Scopes.warnOnce(
-        "a handler has continued after its job began to wait, although the job has not failed."
+        "the handler of "
+            + Values.decode(claim.stored.getTuple().getFields(0))
+            + " has continued after its job began to wait, although the job has not failed."
             + " Its results and its calls of the space were ignored, but other effects were not."
             + " Catch Exception instead of Throwable, and do not call the space in a finally block"
             + " around a wait.");

@@ -6,8 +6,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 
 /** Keys and queries with records. The conformance suite tests them with plain tuples. */
@@ -81,12 +79,8 @@ class GridTest extends ServerTestBase {
 
   @Test
   void anOlderDefinitionLogsAWarning() {
-    var logged = new CopyOnWriteArrayList<String>();
-    var logger = Logger.getLogger("dev.tuplet");
-    logger.setFilter(record -> logged.add(record.getMessage()));
     space.define(Definition.of("newsletter").rate("20/s").version(2));
     space.define(Definition.of("newsletter").rate("5/s"));
-    logger.setFilter(null);
     var warnings = logged.stream().filter(text -> text.contains("newsletter")).toList();
     assertEquals(1, warnings.size());
     assertTrue(warnings.get(0).matches(".*count: 20 .*pass version 3"), warnings.get(0));

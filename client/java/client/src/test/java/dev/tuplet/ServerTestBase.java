@@ -21,17 +21,17 @@ abstract class ServerTestBase {
   static final Space space = client.space("default");
 
   /** The warnings of all tests. */
-  private static final List<String> warnings = new CopyOnWriteArrayList<>();
+  static final List<String> logged = new CopyOnWriteArrayList<>();
 
   /** The log manager would forget the filter of a logger without a reference. */
   private static final Logger log = Logger.getLogger("dev.tuplet");
 
   static {
-    log.setFilter(entry -> warnings.add(entry.getMessage()));
+    log.setFilter(entry -> logged.add(entry.getMessage()));
   }
 
   static boolean hasWarned(String text) {
-    return warnings.stream().anyMatch(warning -> warning.contains(text));
+    return logged.stream().anyMatch(warning -> warning.contains(text));
   }
 
   static TupletClient connect(String url) {

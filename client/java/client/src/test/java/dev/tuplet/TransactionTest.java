@@ -1,6 +1,7 @@
 package dev.tuplet;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -350,6 +351,7 @@ class TransactionTest extends ServerTestBase {
       space.writeMany(List.of(new Seat(1), new Seat(2)));
       assertEquals(1L, space.take(Template.of("ticket", Match.any())).get(1));
     }
+    assertFalse(hasWarned("the handler of booking"));
     assertEquals(List.of(new Seat(2)), space.readMany(Template.of(Seat.class)));
   }
 

@@ -373,7 +373,7 @@ class WorkerTest extends ServerTestBase {
     try (var worker = space.worker(Template.of("sleepy"), handler)) {
       assertEquals("rested", space.take(Template.of("awake", String.class)).get(1));
     }
-    until(() -> hasWarned("a handler has continued"));
+    assertTrue(hasWarned("the handler of sleepy has continued"));
   }
 
   @Test
