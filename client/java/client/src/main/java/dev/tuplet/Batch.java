@@ -45,7 +45,7 @@ public final class Batch<T extends Record> {
   private final Map<Claim<T>, List<? extends Record>> results = new ConcurrentHashMap<>();
   private final Map<Claim<T>, Throwable> errors = new ConcurrentHashMap<>();
 
-  /** The claims that are lost, and not only stopped. */
+  /** The claims that are lost, and not only cancelled. */
   private final Set<ClaimToken> lost = new HashSet<>();
 
   private Batch(List<Claim<T>> claims, Handler<T> handler) {
@@ -81,11 +81,13 @@ public final class Batch<T extends Record> {
 
   /** Sets the results that a job writes when the handler returns. */
   public void complete(Claim<T> claim, List<? extends Record> results) {
+    Scopes.checkOutsideTransaction();
     this.results.put(claim, results == null ? List.of() : new ArrayList<>(results));
   }
 
   /** Fails a job when the handler returns. */
   public void fail(Claim<T> claim, Throwable error) {
+    Scopes.checkOutsideTransaction();
     errors.put(claim, error);
   }
 
@@ -99,7 +101,7 @@ public final class Batch<T extends Record> {
     return Steps.run(claims, name, type, body);
   }
 
-  /** Notes that a job is stopped or lost. Returns true when the last is lost. */
+  /** Notes that a job is cancelled or lost. Returns true when the last is lost. */
   synchronized boolean interrupt(ClaimToken version, TupletException why) {
     var claim = claims.stream().filter(each -> each.version.equals(version)).findAny().get();
     if (claim.hasOutcome()) {
@@ -112,7 +114,9 @@ public final class Batch<T extends Record> {
     return isLost && claims.stream().allMatch(c -> c.hasOutcome() || lost.contains(c.version));
   }
 
-  /** Interrupts the handler if none of its jobs continues. After a stop, its steps finish first. */
+  /**
+   * Interrupts the handler if none of its jobs continues. After a cancel, its steps finish first.
+   */
   synchronized void interruptIfOver() {
     for (var claim : claims)
       if (!claim.isOver() || claim.steps.isRunning() && !lost.contains(claim.version)) return;
@@ -127,6 +131,9 @@ public final class Batch<T extends Record> {
   /** Calls the handler, and reports the end of each job. */
   void run() {
     thread = Thread.currentThread();
+    // Only a job that is alone in its batch can wait.
+    var steps = claims.get(0).steps;
+    Scopes.HANDLER.set(steps);
     Throwable error = null;
     try {
       if (!claims.get(0).worker.isRunning() || claims.stream().allMatch(Claim::isOver))
@@ -135,6 +142,8 @@ public final class Batch<T extends Record> {
     } catch (Throwable thrown) {
       error = Failure.unwrap(thrown);
     }
+    Scopes.HANDLER.remove();
+    steps.handlerEnded(error);
     // An interrupt must not reach the next handler in this thread.
     synchronized (this) {
       thread = null;

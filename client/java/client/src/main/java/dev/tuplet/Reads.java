@@ -25,6 +25,11 @@ public abstract sealed class Reads permits Grid, Transaction {
 
   abstract Reply call(Message.Builder request);
 
+  /** Gets each tuple that a read returns. */
+  <T extends Record> T noted(T tuple) {
+    return tuple;
+  }
+
   /** Returns a match without removing it, or nothing. Does not wait. */
   public <T extends Record> Optional<T> readIfExists(Template<T> template) {
     return readMany(template, 1).stream().findFirst();
@@ -89,9 +94,15 @@ public abstract sealed class Reads permits Grid, Transaction {
   }
 
   static ReadRequest.Builder limitedTo(int limit) {
+    checkLimits(0, limit);
+    return ReadRequest.newBuilder().setLimit(limit);
+  }
+
+  static void checkLimits(int min, int limit) {
     if (limit < 1 || limit > LIMIT_MAX)
       throw new IllegalArgumentException("limit must be 1 to 1,000, got " + limit);
-    return ReadRequest.newBuilder().setLimit(limit);
+    if (min < 0 || min > limit)
+      throw new IllegalArgumentException("min must be 0 to " + limit + ", got " + min);
   }
 
   ReadResponse find(Template<?> template, ReadRequest.Builder request, State... states) {
@@ -100,8 +111,10 @@ public abstract sealed class Reads permits Grid, Transaction {
     return call(request).getRead();
   }
 
-  static <T extends Record> List<T> decode(Template<T> template, ReadResponse answer) {
-    return answer.getFoundList().stream().map(found -> template.decode(found.getTuple())).toList();
+  <T extends Record> List<T> decode(Template<T> template, ReadResponse answer) {
+    return answer.getFoundList().stream()
+        .map(found -> noted(template.decode(found.getTuple())))
+        .toList();
   }
 
   private <T extends Record> List<Optional<T>> getMany(Object tag, Class<T> type, List<?> keys) {
@@ -110,7 +123,7 @@ public abstract sealed class Reads permits Grid, Transaction {
     var answer = call(request.addAllKeys(Values.encodeAll(keys))).getGet();
     var all = new ArrayList<Optional<T>>();
     for (var found : answer.getFoundList())
-      all.add(Optional.of(Values.decodeTuple(found.getTuple(), type)));
+      all.add(Optional.of(noted(Values.decodeTuple(found.getTuple(), type))));
     for (int at : answer.getMissingList()) all.add(at, Optional.empty());
     return Collections.unmodifiableList(all);
   }

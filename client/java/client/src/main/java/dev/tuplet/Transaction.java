@@ -5,19 +5,33 @@ import com.google.protobuf.Message;
 import dev.tuplet.v1.Change;
 import dev.tuplet.v1.Delete;
 import dev.tuplet.v1.Increment;
+import dev.tuplet.v1.JobCancellation;
+import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.Reply;
+import dev.tuplet.v1.Update;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collection;
+import java.util.Collections;
+import java.util.HashSet;
+import java.util.IdentityHashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
+import java.util.function.Function;
 
 /**
  * One run of the function of {@link Space#transact}. Its reads see its earlier changes. Changes are
  * only collected, and take effect at the commit. Use it only in the thread of that function.
  *
  * <p>To wait, or after a conflict, a method throws an Error, which {@code catch (Exception e)} does
- * not catch. If you catch it anyway, the run is still discarded. Such a run can see inconsistent
- * reads, but its result or exception never reaches the caller.
+ * not catch. So do all later calls. If you catch it anyway, the run is still discarded. A run that
+ * reads several partitions can see inconsistent data, but its result or exception then never
+ * reaches the caller.
+ *
+ * <p>Changes return {@code Void}, so that one can be the whole function of {@link
+ * Claim#complete(Claim.Completion)}.
  */
 public final class Transaction extends Reads {
   /** Leaves the function of a run that is discarded. */
@@ -38,7 +52,11 @@ public final class Transaction extends Reads {
     }
 
     Discarded(TupletException conflict, Object missing, ByteString place) {
-      super("the transaction runs again; do not catch this", null, false, false);
+      super(
+          "RUN_DISCARDED: this run of the transaction is discarded; do not catch this",
+          null,
+          false,
+          false);
       this.conflict = conflict;
       this.missing = missing;
       this.place = place;
@@ -55,15 +73,27 @@ public final class Transaction extends Reads {
   final List<Claim<?>> claims = new ArrayList<>();
 
   /** Once it is set, the run is discarded, even if its function catches the error. */
-  Discarded discarded;
+  volatile Discarded discarded;
+
+  /** How long its function has run. */
+  long tookNanos;
 
   /** Null after the function has ended. */
-  volatile Thread thread = Thread.currentThread();
+  private volatile Thread thread = Thread.currentThread();
+
+  /** The error of a call from another thread, which a future can have swallowed. */
+  private volatile TupletException refused;
+
+  /** The records that its reads have returned. */
+  private final Set<Object> seen = Collections.newSetFromMap(new IdentityHashMap<>());
 
   private final Space space;
 
   /** For each change, the template or the tuple that is its condition, or null. */
   private final List<Object> conditions = new ArrayList<>();
+
+  /** The ids of the jobs that it cancels. */
+  private final Set<Long> cancelled = new HashSet<>();
 
   Transaction(Space space, long id, int conflicts, ByteString place) {
     this.space = space;
@@ -74,8 +104,8 @@ public final class Transaction extends Reads {
   /**
    * Returns a match without removing it. If there is none, or earlier waiters get it, discards this
    * run and waits in a wait queue. The function runs again when its turn comes, or when something
-   * that it has read changes. In a worker, the job waits without its worker, and
-   * its handler later runs again from the start.
+   * that it has read changes. In a worker, the job waits without its worker, and its handler later
+   * runs again from the start.
    */
   public <T extends Record> T read(Template<T> template) {
     var answer = find(template, limitedTo(1).setWillWait(true));
@@ -113,8 +143,7 @@ public final class Transaction extends Reads {
 
   /** Takes up to {@code limit} matches. Waits like {@link #read} until it gets {@code min}. */
   public <T extends Record> List<T> takeMany(Template<T> template, int min, int limit) {
-    if (min < 0 || min > limit)
-      throw new IllegalArgumentException("min must be 0 to " + limit + ", got " + min);
+    checkLimits(min, limit);
     var tuples = new ArrayList<T>();
     // An answer can end early, because of its size or a preferred alternative.
     do {
@@ -146,25 +175,61 @@ public final class Transaction extends Reads {
    * Adds a tuple, or a {@link Write}. If another one has its unique key, the transaction fails with
    * {@code KEY_EXISTS}.
    */
-  public void write(Record tuple) {
-    add(Change.newBuilder().setWrite(Write.of(tuple).encode()), tuple);
+  public Void write(Record tuple) {
+    return add(Change.newBuilder().setWrite(Write.of(tuple).encode()), tuple);
   }
 
   /** Calls {@link #write} for each tuple. If one is invalid, adds none. */
-  public void writeMany(List<? extends Record> tuples) {
+  public Void writeMany(List<? extends Record> tuples) {
     var items = tuples.stream().map(tuple -> Write.of(tuple).encode()).toList();
     for (int at = 0; at < items.size(); at++)
       add(Change.newBuilder().setWrite(items.get(at)), tuples.get(at));
+    return null;
   }
 
   /** See {@link Space#put}. */
-  public void put(Record tuple) {
-    add(putting(tuple), null);
+  public Void put(Record tuple) {
+    return add(putting(tuple), null);
   }
 
-  /** See {@link Space#delete}. */
-  public void delete(Object tag, Object key) {
-    add(deleting(tag, key), null);
+  /**
+   * See {@link Space#update(Template, Map)}. If no tuple matches at the commit, the transaction
+   * fails with {@code CONDITION_FAILED}.
+   */
+  public Void update(Template<?> template, Map<String, ?> values) {
+    return add(updating(template, values), template);
+  }
+
+  /** Like {@link #update(Template, Map)}, for one field. */
+  public Void update(Template<?> template, String field, Object value) {
+    return update(template, Collections.singletonMap(field, value));
+  }
+
+  /**
+   * Cancels up to 1,000 matching jobs at the commit, and returns their number. Jobs that are
+   * already ending do not count, so of several transactions only one gets a job. See {@link
+   * Space#cancel(Template, String, State...)}.
+   */
+  public long cancel(Template<?> template, String reason) {
+    int before = cancelled.size();
+    var all = ReadRequest.newBuilder().setLimit(LIMIT_MAX + 1);
+    for (var found : find(template, all).getFoundList()) {
+      boolean isEnding = found.getJob().hasEnding() && !found.getJob().getReplaced();
+      if (isEnding || !cancelled.add(found.getTupleId())) continue;
+      var job = JobCancellation.newBuilder().setTupleId(found.getTupleId()).setReason(reason);
+      add(Change.newBuilder().setCancel(job), null);
+    }
+    return cancelled.size() - before;
+  }
+
+  /** Like {@link #cancel(Template, String)}, without a reason. */
+  public long cancel(Template<?> template) {
+    return cancel(template, "");
+  }
+
+  /** See {@link Space#delete(Object, Object)}. */
+  public Void delete(Object tag, Object key) {
+    return add(deleting(tag, key), null);
   }
 
   /**
@@ -175,23 +240,25 @@ public final class Transaction extends Reads {
    * tx.increment(books.where("left", Match.atLeast(1)), "left", -1);
    * }</pre>
    */
-  public void increment(Template<?> template, String field, Number delta) {
-    add(incrementing(template, field, delta, false), template);
+  public Void increment(Template<?> template, String field, Number delta) {
+    return add(incrementing(template, field, delta, false), template);
   }
 
   /** Like {@link #increment}, but without a match, waits for its turn like {@link #read}. */
-  public void incrementOrWait(Template<?> template, String field, Number delta) {
-    add(incrementing(template, field, delta, true), template);
+  public Void incrementOrWait(Template<?> template, String field, Number delta) {
+    return add(incrementing(template, field, delta, true), template);
   }
 
   /**
    * Completes a claim of this space at the commit, such as a claim on a resource for slow work. Its
    * tuple is removed, unless the transaction changes it.
    */
-  public void complete(Claim<?> claim) {
+  public Void complete(Claim<?> claim) {
+    checkOpen();
     claim.check();
     add(Change.newBuilder().setComplete(claim.version), null);
     claims.add(claim);
+    return null;
   }
 
   static Change.Builder putting(Record tuple) {
@@ -205,11 +272,69 @@ public final class Transaction extends Reads {
 
   static Change.Builder incrementing(
       Template<?> template, String field, Number delta, boolean willWait) {
-    if (field.contains("."))
-      throw new IllegalArgumentException("cannot increment the nested field " + field);
     var increment = Increment.newBuilder().setTemplate(template.unsorted()).setWillWait(willWait);
-    increment.setFieldIndex(Integer.parseInt(template.path(field))).setDelta(Values.encode(delta));
+    increment.setFieldIndex(position(template, field)).setDelta(Values.encode(delta));
     return Change.newBuilder().setIncrement(increment);
+  }
+
+  static Change.Builder updating(Template<?> template, Map<String, ?> values) {
+    var update = Update.newBuilder().setTemplate(template.unsorted());
+    values.forEach(
+        (field, value) -> {
+          int at = position(template, field);
+          var encoded = Values.encode(template.fitted(at, value));
+          update.addFieldsBuilder().setFieldIndex(at).setValue(encoded);
+        });
+    return Change.newBuilder().setUpdate(update);
+  }
+
+  private static int position(Template<?> template, String field) {
+    if (!field.contains(".")) return Integer.parseInt(template.path(field));
+    throw new IllegalArgumentException("cannot change the nested field " + field);
+  }
+
+  <V> V apply(Function<Transaction, V> body) {
+    long beganNanos = System.nanoTime();
+    Scopes.TRANSACTIONS.get().add(space);
+    try {
+      V result = body.apply(this);
+      if (refused != null) throw refused.here();
+      return result;
+    } finally {
+      Scopes.TRANSACTIONS.get().remove(space);
+      thread = null;
+      tookNanos = System.nanoTime() - beganNanos;
+    }
+  }
+
+  /** Writes what the function of {@link Claim#complete(Claim.Completion)} has returned. */
+  void writeReturned(Object returned) {
+    if (returned instanceof Collection<?> all && all.stream().allMatch(this::isNew))
+      writeMany(all.stream().map(Record.class::cast).toList());
+    else if (returned instanceof Collection || isNew(returned))
+      throw TupletException.invalid(
+          "the function of complete can return a list of new tuples, but has returned a single"
+              + " tuple, another list, or tuples that it has read",
+          "Write them with tx.write, or call completeAndGet.");
+  }
+
+  /** Throws if the result of {@link Claim#completeAndGet} looks like tuples to write. */
+  void checkReturned(Object returned) {
+    boolean isTuple = (returned instanceof Tuple || returned instanceof Write) && isNew(returned);
+    if (isTuple || returned instanceof Collection<?> all && all.stream().anyMatch(this::isNew))
+      throw TupletException.invalid(
+          "the function of completeAndGet has returned new tuples, which it would not write",
+          "To write them, call complete. To get them, return them in a record.");
+  }
+
+  private boolean isNew(Object value) {
+    return value instanceof Record && !seen.contains(value);
+  }
+
+  @Override
+  <T extends Record> T noted(T tuple) {
+    seen.add(tuple);
+    return tuple;
   }
 
   /** After the function: puts the end or the step of a claim before the other changes. */
@@ -230,7 +355,7 @@ public final class Transaction extends Reads {
     checkOpen();
     Space.checkInterrupt();
     var field = request.getDescriptorForType().findFieldByName("transaction");
-    request.setField(field, encoded.build());
+    request.setField(field, encoded.clone().addAllChecks(checks).build());
     try {
       var reply = Sender.join(space.send(request, Duration.ZERO, space.sender.timeout));
       if (!checkOf(reply).isEmpty()) checks.add(checkOf(reply));
@@ -247,10 +372,11 @@ public final class Transaction extends Reads {
     return reply.hasAggregate() ? reply.getAggregate().getCheck() : reply.getRead().getCheck();
   }
 
-  private void add(Change.Builder change, Object condition) {
+  private Void add(Change.Builder change, Object condition) {
     checkOpen();
     encoded.addChanges(change);
     conditions.add(condition);
+    return null;
   }
 
   /** Discards this run, so that it waits. */
@@ -264,10 +390,14 @@ public final class Transaction extends Reads {
   }
 
   private void checkOpen() {
-    if (thread != Thread.currentThread())
-      throw TupletException.invalid(
-          "the transaction has ended, or belongs to another thread",
-          "Use it only inside its function, on the same thread.");
-    if (discarded != null) throw discarded;
+    // A resource whose close() threw the same instance would cause an IllegalArgumentException.
+    if (discarded != null) throw new Discarded(null);
+    if (thread == Thread.currentThread()) return;
+    refused =
+        TupletException.invalid(
+            "the transaction has ended, or belongs to another thread",
+            "Use it only inside its function, on the same thread. To read many keys, call"
+                + " getMany.");
+    throw refused;
   }
 }
