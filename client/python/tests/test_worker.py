@@ -275,7 +275,8 @@ async def test_a_job_fails_if_its_handler_forgets_await(space, handler, call):
     async with space.worker(("order",), handler, on_failure=lambda e, _: errors.put_nowait(e)):
         error = await asyncio.wait_for(errors.get(), 30)
     assert f"{call} needs `await`" in error.message and "tuplet.sync" in error.fix
-    assert not (await space.claim(("order",), wait=30)).steps
+    steps = (await space.claim(("order",), wait=30)).steps
+    assert not any(step.is_done for step in steps.values())
 
 
 async def test_a_call_in_a_task_is_not_forgotten(space):

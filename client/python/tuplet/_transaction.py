@@ -389,6 +389,8 @@ async def transact(
             raise why
         except TupletError as error:
             if error.reason != "CONFLICT":
+                if not why and failure is None:
+                    raise  # The commit may have happened.
                 failure = error
                 break
             conflict, conflicts = error, conflicts + 1
@@ -396,7 +398,7 @@ async def transact(
                 began, conflicts = time.monotonic(), 0
             elif time.monotonic() - began > space._client._timeout:
                 raise _keeps_conflicting(conflicts, error) from None
-    is_late = isinstance(failure, TupletError) and failure.reason == "DEADLINE" and failure.definite
+    is_late = isinstance(failure, TupletError) and failure.reason == "DEADLINE"
     if is_late and conflict and conflicts:
         raise _keeps_conflicting(conflicts, conflict) from failure
     if failure is not None:
