@@ -21,8 +21,8 @@ import { allSpaces } from './workload.ts';
 
 const partitions = 16;
 const segmentBytes = 65_536;
-/** Time without faults before the final checks: longer than any lease and back-off. */
-const settleMs = 9_000;
+/** Time without faults before the final checks: longer than any lease and back-off, and than `stepMsMax` of wake-ups. */
+const settleMs = 13_000;
 const hourMs = 3_600_000;
 /** Runs whose event log has at most this many bytes end with a disk that fills up twice. */
 const refillEventBytesMax = 1_500;
