@@ -421,7 +421,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       const committer = { commit, wait, firstChange: 1, place: this.#place };
       const body: TransactionBody = async (tx) => {
         const returned = await run(tx);
-        const results = resultsIn(returned);
+        const results = returned === tx.lastResult ? undefined : resultsIn(returned);
         return results === undefined ? returned : tx.writeMany(results);
       };
       this.completion = transact(this.#calls, body, options, committer);

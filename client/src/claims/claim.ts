@@ -204,7 +204,7 @@ export interface Claim<Tuple = unknown> {
   complete<Return>(
     run: TransactionFunction<Return>,
     options?: CallOptions,
-  ): Promise<Return extends readonly WritableTuple[] ? undefined : Return>;
+  ): Promise<Return | (Return extends readonly WritableTuple[] ? undefined : never)>;
 
   /**
    * Call it when the work has failed. Returns the tuple to the space and counts a failure.

@@ -8,12 +8,14 @@ import { namingOf } from '../tuples/naming.ts';
  * either.
  */
 export function resultsIn(returned: unknown): readonly unknown[] | undefined {
-  if (!isTuple(returned) || wasRead(returned)) return undefined;
-  if (Array.isArray(returned) && returned.length === 0) return undefined;
-  if (Array.isArray(returned) && returned.every((each) => isTuple(each) && !wasRead(each)))
-    return returned;
+  if (wasRead(returned) || !isTuple(returned)) return undefined;
+  if (Array.isArray(returned)) {
+    // Such as the result of `items.map((item) => tx.write(item))`.
+    if (!returned.some(isTuple) && typeof returned[0] !== 'string') return undefined;
+    if (returned.every((each) => isTuple(each) && !wasRead(each))) return returned;
+  }
   const message =
-    'its function can return a list of new tuples to write, but has returned a single tuple, another list, or tuples that it has read; write them with tx.write, or return them in an object';
+    'its function can return a list of new tuples to write, but has returned a single tuple, or tuples that it has read; write them with tx.write, or return them in an object';
   throw errorFor('REQUEST_INVALID', message);
 }
 

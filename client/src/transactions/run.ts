@@ -106,6 +106,8 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   state: 'open' | 'returned' | 'discarded' = 'open';
   /** Whether its function still runs, also after the run was discarded. */
   isRunning = true;
+  /** What its last read has returned. */
+  lastResult: unknown;
   /** Number of reads without an answer. */
   openReads = 0;
   readonly #owner: RunOwner;
@@ -233,7 +235,9 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     if (this.state !== 'open') return failed(hasEnded(), method);
     this.openReads += 1;
     try {
-      return await body();
+      const result = await body();
+      this.lastResult = result;
+      return result;
     } catch (error) {
       const isConflict = error instanceof TupletError && error.reason === 'CONFLICT';
       return isConflict ? this.#interrupt({ kind: 'conflict', error }) : rejected(error, method);

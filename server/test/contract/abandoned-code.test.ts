@@ -142,7 +142,7 @@ for (const [name, wait] of Object.entries(waits))
 
 test('the function of complete can return tuples, but no ambiguous ones [15.8]', async (t) => {
   const { space } = await startHouse(t);
-  await space.writeMany([['order'], ['order'], ['seat', 1]]);
+  await space.writeMany([['order'], ['order'], ['order'], ['order'], ['seat', 1]]);
   const claim = await space.claim(['order']);
   const message = /write them with tx.write/;
   await t.throwsAsync(
@@ -155,7 +155,13 @@ test('the function of complete can return tuples, but no ambiguous ones [15.8]',
   );
   t.is(await claim.complete(() => [['ship', 1]]), undefined);
   t.deepEqual(await (await space.claim(['order'])).complete(() => ({ id: 2 })), { id: 2 });
-  t.deepEqual(await space.takeMany(['ship', m.int]), [['ship', 1]]);
+  await (await space.claim(['order'])).complete((tx) => [2].map((id) => tx.write(['ship', id])));
+  const taken = await (await space.claim(['order'])).complete((tx) => tx.takeMany(['ship', m.int]));
+  t.deepEqual(taken, [
+    ['ship', 1],
+    ['ship', 2],
+  ]);
+  t.is(await space.count(['ship', m.int]), 0);
 });
 
 test('a transaction cannot use the steps, waits and ends of a claim [15.11]', async (t) => {

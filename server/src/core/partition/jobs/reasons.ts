@@ -14,5 +14,5 @@ export const jobReasons = {
   lacksKey: (field: string): string =>
     `the tuple has no field ${field}, which belongs to the unique key of its tag`,
   matchesTooLarge: (step: string): string =>
-    `the tuples that step ${JSON.stringify(step)} waits for are too large: the limits are 3 MiB together with the job, and 16 MiB for their own steps; wait for small tuples, and read the large data by their keys`,
+    `the tuples that step ${JSON.stringify(step)} waits for are too large: the limit is 3 MiB together with the job, and 16 MiB of work; wait for small tuples, and read the large data by their keys`,
 };

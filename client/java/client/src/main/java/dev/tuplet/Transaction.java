@@ -215,7 +215,8 @@ public final class Transaction extends Reads {
     var all = ReadRequest.newBuilder().setLimit(LIMIT_MAX + 1);
     for (var found : find(template, all).getFoundList()) {
       boolean isEnding = found.getJob().hasEnding() && !found.getJob().getReplaced();
-      if (isEnding || !cancelled.add(found.getTupleId())) continue;
+      if (isEnding) continue;
+      cancelled.add(found.getTupleId());
       var job = JobCancellation.newBuilder().setTupleId(found.getTupleId()).setReason(reason);
       add(Change.newBuilder().setCancel(job), null);
     }
