@@ -65,17 +65,15 @@ export class DiskFiller implements RouterPort {
   /** Removes all tuples that it has written. */
   async drain(): Promise<void> {
     while (this.#kept.length > 0) {
-      const removals = this.#kept
-        .splice(0, atOnce)
-        .map(({ partition, tuple }) =>
-          this.#mutate(partition, {
-            kind: 'cancel',
-            space,
-            tuple,
-            reason: 'drained',
-            deletes: true,
-          }),
-        );
+      const removals = this.#kept.splice(0, atOnce).map(({ partition, tuple }) =>
+        this.#mutate(partition, {
+          kind: 'cancel',
+          space,
+          tuple,
+          reason: 'drained',
+          deletes: true,
+        }),
+      );
       await Promise.all(removals);
     }
   }
