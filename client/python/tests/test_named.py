@@ -1,5 +1,7 @@
 """Dataclasses as tuples with named fields."""
 
+import asyncio
+import math
 import pickle
 from dataclasses import dataclass, make_dataclass, replace
 from typing import Literal
@@ -31,6 +33,16 @@ async def seats(space):
     await space.define(Seat, key="id", unique=True)
     await space.write_many([Seat(1, 50, "free"), Seat(2, 30, "free")])
     return space
+
+
+async def test_a_put_can_remove_a_lease(seats):
+    await seats.put(Seat(1, 50, "free"), lease=1)
+    await seats.put(Seat(1, 50, "sold"), lease=math.inf)
+    await seats.put(Seat(2, 30, "free"), lease=1)
+    await seats.put(Seat(2, 30, "sold"))
+    while await seats.count(where(Seat, id=2)):
+        await asyncio.sleep(0.05)
+    assert await seats.count(where(Seat, id=1)) == 1
 
 
 async def test_a_name_can_be_any_identifier(space):

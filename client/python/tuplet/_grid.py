@@ -210,7 +210,8 @@ class Grid(Queries):
         `update`. If the old tuple stays claimed or its job is ending for 5 s, raises TUPLE_BUSY.
 
         Args:
-            lease: the tuple expires after this time. Default: its old lease, unless you pass `delay`.
+            lease: the tuple expires after this time, or never with `math.inf`. Default: its old
+                lease, unless you pass `delay`.
             delay: debounces a job: it starts over after this time, which can be 0. The call then
                 does not wait. A run that has begun finishes first, with the old tuple.
             max_delay: the job starts at most this long after the first put that it has not seen.
@@ -291,7 +292,8 @@ def put_of(
 ) -> dict[str, Any]:
     """Encodes a put as a Change."""
     delays = {"delay": duration_of(delay), "delay_max": duration_of(max_delay)}
-    return {"put": {"tuple": tuple_of(fields), "lease": duration_of(lease), **delays}}
+    expiry = {"remove_lease": True} if lease == math.inf else {"lease": duration_of(lease)}
+    return {"put": {"tuple": tuple_of(fields), **expiry, **delays}}
 
 
 def delete_of(tag: Any, key: Any) -> dict[str, Any]:

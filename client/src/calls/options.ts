@@ -137,7 +137,10 @@ export const writeChecks: Checks<WriteOptions> = { ...callChecks, ...timeChecks 
 
 /** Options of `put`. */
 export interface PutOptions extends CallOptions {
-  /** The tuple expires after this many ms. Default: the old tuple's lease continues, unless `delayMs` is set. */
+  /**
+   * The tuple expires after this many ms, or never with `Infinity`. Default: the old tuple's lease continues, unless
+   * `delayMs` is set.
+   */
   readonly leaseMs?: number;
   /**
    * Debounces the job: it starts over after this many ms, which can be 0. A run that has begun finishes first,
@@ -151,6 +154,7 @@ export interface PutOptions extends CallOptions {
 }
 export const putTimeChecks: Checks<Omit<PutOptions, keyof CallOptions>> = {
   ...timeChecks,
+  leaseMs: (name, ms) => ms === Number.POSITIVE_INFINITY || checkedLease(name, ms, 'Infinity'),
   maxDelayMs: checkedDuration,
 };
 export const putChecks: Checks<PutOptions> = { ...callChecks, ...putTimeChecks };
@@ -378,10 +382,14 @@ export function checkedMs(
 }
 
 /** Checks the lease of a tuple, in ms. Undefined means that the tuple never expires. */
-export function checkedLease(name: string, ms: number | undefined): number | undefined {
+export function checkedLease(
+  name: string,
+  ms: number | undefined,
+  never = 'omitted',
+): number | undefined {
   if (ms === undefined || (typeof ms === 'number' && ms > 0 && ms <= durationMsMax)) return ms;
   const wanted = `a number of milliseconds, more than 0 and up to ${durationMsMax} (100 years)`;
-  return rejectOption(name, ms, `${wanted}, or omitted if the tuple should never expire`);
+  return rejectOption(name, ms, `${wanted}, or ${never} if the tuple should never expire`);
 }
 
 /** Checks one value for all tuples, or each value of a list. */

@@ -46,7 +46,7 @@ import {
 } from './claim-link.ts';
 import { Failure, Postponement } from './failure.ts';
 import { resultsIn } from './results.ts';
-import { decodeResult, encodeResult, restored } from './step-results.ts';
+import { decodeResult, encodeResult } from './step-results.ts';
 import { type BegunStep, begunStepsOf, idempotencyKeyOf, Steps, stepKeyOf } from './steps.ts';
 import { Suspension, suspended } from './suspension.ts';
 
@@ -205,7 +205,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       this.#checkOpen();
       const stored = steps.begin(name);
       if (stored?.wait !== undefined) await steps.check(stored);
-      if (stored !== undefined) return restored(stored.result);
+      if (stored !== undefined) return stored.result;
     } catch (error) {
       return rejected(error, methods.step);
     }
@@ -236,7 +236,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       this.#checkOpen();
       const stored = steps.begin(name);
       if (stored?.wait !== undefined) await steps.check(stored);
-      if (stored !== undefined) return restored(stored.result);
+      if (stored !== undefined) return stored.result;
     } catch (error) {
       return rejected(error, methods.transact);
     }

@@ -3,7 +3,7 @@
  * would come back as a Timestamp, a number and a record, so each is wrapped in a record that names its type.
  */
 import { isDate } from 'node:util/types';
-import { decodeValue, limits, type Timestamp } from '@tuplet/proto';
+import { decodeValue, limits, Timestamp } from '@tuplet/proto';
 import { checked, valueBytes } from '../calls/request-fields.ts';
 import { errorFor } from '../error.ts';
 import { Naming, namingOf } from '../tuples/naming.ts';
@@ -19,21 +19,28 @@ export function encodeResult(result: unknown): Uint8Array | undefined {
   return result === undefined ? undefined : checked(() => valueBytes(wrapped(result, 0)));
 }
 
-/** The first attempt also decodes its result, so that it sees the same one as a retry. */
-export function decodeResult(bytes: Uint8Array | undefined): unknown {
-  return bytes && restored(fromStored(decodeValue(bytes)));
+/**
+ * The first attempt also decodes its result, so that it sees the same one as a retry. `isExact` keeps the wrappers, for
+ * a copy of the job.
+ */
+export function decodeResult(bytes: Uint8Array | null | undefined, isExact = false): unknown {
+  if (!bytes) return undefined;
+  const value = fromStored(decodeValue(bytes), isExact);
+  return isExact ? value : restored(value);
 }
 
-/** The result of a stored step, as its function has returned it. */
+/** The result of a stored step, as its function has returned it. Any client can store one, so this checks each wrapper. */
 export function restored(value: Value | undefined): unknown {
   if (Array.isArray(value)) return value.map(restored);
   if (!isRecord(value)) return value;
-  if (date in value) return (value[date] as Timestamp).toDate();
-  if (bigint in value) return BigInt(value[bigint] as number);
-  if (!(tuple in value)) return mapValues(value, (each) => restored(each as Value));
-  const values = restored(value[tuple] as Value) as Value[];
-  const fields = (value[names] as string[]).map(
-    (name) => ({ name, kind: 'any', nullable: true }) as const,
+  const { [date]: time, [bigint]: integer, [tuple]: list, [names]: fieldNames } = value;
+  if (time instanceof Timestamp) return time.toDate();
+  if (typeof integer === 'bigint' || Number.isInteger(integer)) return BigInt(integer as number);
+  if (!Array.isArray(list) || !Array.isArray(fieldNames))
+    return mapValues(value, (each) => restored(each as Value));
+  const values = restored(list) as Value[];
+  const fields = fieldNames.map(
+    (name) => ({ name: String(name), kind: 'any', nullable: true }) as const,
   );
   return new Naming(values[0] ?? null, fields).convert(values);
 }

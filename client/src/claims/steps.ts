@@ -10,7 +10,7 @@ import { cannotWait } from '../engine/reasons.ts';
 import { errorFor, messageOf, TupletError } from '../error.ts';
 import type { Step, TupleMeta } from '../tuples/answers.ts';
 import type { Writable } from '../tuples/value.ts';
-import { decodeResult, encodeResult, restored } from './step-results.ts';
+import { decodeResult, encodeResult } from './step-results.ts';
 
 /** The server accepts names of steps with up to so many characters. */
 const stepNameMax = 200;
@@ -51,7 +51,7 @@ export function begunStepsOf(job: TupleMeta | undefined): ReadonlyMap<string, Be
   for (const { name, result, tuples } of job?.job?.steps ?? [])
     steps.set(name, {
       isDone: true,
-      result: tuples ?? restored(result),
+      result: tuples ?? result,
       key: stepKeyOf(job, name),
     });
   for (const name of job?.job?.begunSteps ?? [])

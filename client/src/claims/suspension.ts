@@ -39,7 +39,7 @@ export class Suspension {
   }
 
   /** Call it when the handler has ended. `thrown` is undefined if it has returned. */
-  handlerEnded(handler: unknown, thrown: unknown): void {
+  handlerEnded(handler: object, thrown: unknown): void {
     const mayHaveActed = !this.#isRecognized && (this.#isSlow || catches(handler, this.#method));
     if (thrown === this.error && !this.#hasCalled && !mayHaveActed) return;
     warnOnce(
@@ -53,9 +53,15 @@ export function suspended(): TupletError {
   return errorFor('JOB_SUSPENDED', message);
 }
 
+/** The answers of `catches`, by handler and method. */
+const catching = new WeakMap<object, Record<string, boolean>>();
+
 /** A `catch` block that rethrows at once looks like `finally` at run time, so only the source can tell. */
-function catches(handler: unknown, method: string): boolean {
+function catches(handler: object, method: string): boolean {
+  const known = catching.get(handler) ?? {};
+  catching.set(handler, known);
   // A `try`, then the call before any `catch` or `finally`, and then a `catch` before the next `try`.
   const around = String.raw`\btry\s*\{(?:(?!\}\s*(?:catch|finally)\b)[^])*\.${method}\((?:(?!\btry\s*\{)[^])*\}\s*catch\b`;
-  return new RegExp(around).test(String(handler));
+  known[method] ??= new RegExp(around).test(String(handler));
+  return known[method];
 }

@@ -1,7 +1,6 @@
 /** `Space.jobs.history`: searches and removes the jobs of a space that have ended (semantics §13). */
 import { isDate } from 'node:util/types';
 import {
-  decodeValue,
   encodeTemplate,
   encodeValue,
   type Method,
@@ -26,11 +25,12 @@ import {
   timeoutOf,
   unchecked,
 } from '../calls/options.ts';
+import { decodeResult } from '../claims/step-results.ts';
 import { TupletError } from '../error.ts';
 import type { NotifyHost } from '../events/notify.ts';
 import { asStored, converterOf, type Step, timestampOf, tupleOf } from '../tuples/answers.ts';
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';
-import { fromStored, toStored, type Writable } from '../tuples/value.ts';
+import { toStored, type Writable } from '../tuples/value.ts';
 
 const { searchHistory, removeHistory } = contract.JobService.methods;
 const outcomeNumbers = numbersByName(contract.JobOutcome);
@@ -224,7 +224,7 @@ function finishedJobOf(job: contract.FinishedJob, converter: Converter | undefin
   }));
   const steps = job.steps.map(({ name, result, finishedAt }) => ({
     name,
-    result: result === null ? undefined : fromStored(decodeValue(result), converter === asStored),
+    result: decodeResult(result, converter === asStored) as Step['result'],
     finishedAt: timestampOf(finishedAt),
   }));
   return {

@@ -25,9 +25,11 @@ export function toWrites(tuples: readonly unknown[], options?: WriteManyOptions)
 }
 
 export function toPut(tuple: unknown, options?: PutOptions): ChangeInit {
+  const removeLease = options?.leaseMs === Number.POSITIVE_INFINITY;
   const value = {
     tuple: tupleBytes(tuple),
-    lease: toDuration(options?.leaseMs),
+    lease: removeLease ? undefined : toDuration(options?.leaseMs),
+    removeLease,
     delay: toDuration(options?.delayMs),
     delayMax: toDuration(options?.maxDelayMs),
   };

@@ -4,7 +4,6 @@
  */
 import {
   decodeTuple,
-  decodeValue,
   malformed,
   type SecondsAndNanos,
   type Value as StoredValue,
@@ -17,13 +16,14 @@ import type {
   Written as WrittenMessage,
 } from '@tuplet/proto/contract';
 import { stateNumbers, type TupleState } from '../calls/options.ts';
+import { decodeResult } from '../claims/step-results.ts';
 import { errorFor } from '../error.ts';
 import { newMark } from './mark.ts';
 import { namingOf } from './naming.ts';
 import type { Converter } from './template.ts';
 import type { Named } from './tuple-type.ts';
 import type { TupleVersion } from './typed.ts';
-import { fromStored, type Value } from './value.ts';
+import { fromStored, type Value, type Writable } from './value.ts';
 import type { Written } from './written.ts';
 
 /** The metadata of a tuple. */
@@ -117,7 +117,7 @@ export interface Wait {
 export interface Step {
   readonly name: string;
   /** What it returned. Undefined if it returned nothing. */
-  readonly result: Value | undefined;
+  readonly result: Writable | undefined;
   /** The tuples that `Claim.waitFor` has taken, if any. */
   readonly tuples?: Value[][] | undefined;
   /** What it has waited for, if it was `Claim.sleep` or `Claim.waitFor`. */
@@ -209,7 +209,7 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
     failedAt: timestampOf(failedAt),
     steps: steps.map(({ name, result, tuples, waitFor: wait }) => ({
       name,
-      result: result === null ? undefined : fromStored(decodeValue(result), isExact),
+      result: decodeResult(result, isExact) as Step['result'],
       ...(tuples.length > 0 && {
         tuples: tuples.map((bytes) => valuesOf(bytes, isExact ? asStored : undefined)),
       }),

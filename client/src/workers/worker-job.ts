@@ -148,7 +148,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   }
 
   /** Settles like `work`, which calls `handler`, or resolves when the job begins to wait. */
-  run(work: () => unknown, handler: unknown, scope: HandlerScope | undefined): Promise<unknown> {
+  run(work: () => unknown, handler: object, scope: HandlerScope | undefined): Promise<unknown> {
     return new Promise<unknown>((resolve, reject) => {
       const working = Promise.resolve(work());
       working.then(resolve, reject);
@@ -182,7 +182,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     this.#hasLeftSteps = Boolean(this.#steps?.size);
     // A retry could skip that step, and complete the job without the later ones.
     if (this.#hasLeftSteps)
-      return this.#fail(new Failure(unawaitedMessage, { retry: false }), false);
+      return this.#fail(new Failure(unawaitedMessage, { retry: false }), true);
     const results = (returned.value ?? undefined) as unknown[] | undefined;
     if (!this.claim.isSettled)
       return this.claim.complete(results).then(ignore, (error) => this.#fail(error, true));

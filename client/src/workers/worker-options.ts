@@ -53,7 +53,7 @@ export interface WorkerOptions<Tuple> {
   /**
    * Called when a handler has thrown an error, when its results could not be written, for example
    * with CLAIM_LOST because it took too long, or when it still runs 5 seconds after its claim has
-   * ended. Must not throw. Default: prints a warning.
+   * ended. Must not throw. Default: prints a warning, except for a `Failure` that passes its job to `onDead`.
    */
   readonly onFailure?: (error: unknown, claim: Claim<Tuple>) => void;
   /**

@@ -18,7 +18,7 @@ import { toDuration } from '../calls/request-fields.ts';
 import { type HandlerScope, handlerScope } from '../calls/scopes.ts';
 import type { ActiveClaim } from '../claims/active-claim.ts';
 import { type ClaimCalls, toClaimOptions } from '../claims/claim-calls.ts';
-import { BatchFailure, Postponement } from '../claims/failure.ts';
+import { BatchFailure, Failure, Postponement } from '../claims/failure.ts';
 import type { Lease } from '../engine/engine.ts';
 import { claimLost } from '../engine/reasons.ts';
 import { errorOf } from '../engine/status.ts';
@@ -323,7 +323,9 @@ export class StreamWorker implements Worker {
     // Jobs that share a scope must not fence each other.
     const scope = jobs.length === 1 ? run : undefined;
     return Promise.allSettled(
-      jobs.map((job) => job.run(() => outcome(job), job.claim.ending ? onDead : handler, scope)),
+      jobs.map((job) =>
+        job.run(() => outcome(job), (job.claim.ending && onDead) || handler, scope),
+      ),
     );
   }
 
@@ -410,7 +412,12 @@ export class StreamWorker implements Worker {
       if (error === this.#lastShared) return;
       this.#lastShared = error;
     }
-    const onFailure = (this.#options.onFailure ?? warnOfFailure) as AnyHandler;
+    const { onFailure: listener, onDead } = this.#options;
+    // Such a Failure is how a handler passes its job to `onDead`, for example for a declined card.
+    const isPassedOn =
+      error instanceof Failure && !error.retry && onDead !== undefined && !claim.ending;
+    if (listener === undefined && isPassedOn) return;
+    const onFailure = (listener ?? warnOfFailure) as AnyHandler;
     // If the listener throws, that is an uncaught exception, and the worker continues.
     queueMicrotask(() => onFailure(error, claim));
   }

@@ -54,7 +54,7 @@ export function tupleJson(tuple: Tuple): object {
         wait: waitJson(job.wait),
         steps: job.steps.map(({ name, result, tuples, wait }) => ({
           name,
-          result: result === undefined ? undefined : valueToJson(result),
+          result: result === undefined ? undefined : valueToJson(result as Value),
           tuples: tuples?.map((each) => (each as readonly Value[]).map(valueToJson)),
           wait: waitJson(wait),
         })),

@@ -211,6 +211,7 @@ test('the result of a step comes back as it was, also in a retry [5.20]', async 
     ];
     t.deepEqual([stepped, committed], [result, result]);
     if (attempt > 0) t.deepEqual(claim.steps.get('step')?.result, result);
+    t.deepEqual(metaOf(await space.read(['order']))?.job?.steps[0]?.result, result);
     t.true(Seat.is(committed.seats[0]));
     await space.writeMany(stepped.seats);
     await claim.release();

@@ -298,12 +298,39 @@ test('a run that puts its own record overwrites a newer put only if it has read 
   await space.put(payout);
   const claim = await debited(space);
   await space.put(Payout({ ...payout, cents: 150 }), { delayMs: 0 });
-  await claim.transact('progress', (tx) => tx.put(Payout({ ...payout, note: 'half' })));
+  await claim.transact('progress', async (tx) => {
+    await tx.count(Payout.where({ note: 'another job' }));
+    tx.put(Payout({ ...payout, note: 'half' }));
+  });
   await claim.complete(async (tx) => {
     const { cents = 0 } = (await tx.get(Payout, 'ann')) ?? {};
     tx.put(Payout({ ...payout, cents: cents - payout.cents }));
   });
   t.like((await space.claim(all)).tuple, { cents: 50, note: null });
+});
+
+test('a put keeps a lease, unless it removes it [15.6]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.define('seat', { key: 1, unique: true });
+  await space.writeMany(
+    [1, 2, 3].map((id) => ['seat', id, 'held']),
+    { leaseMs: 5_000 },
+  );
+  await space.put(['seat', 1, 'held again']);
+  await space.put(['seat', 2, 'sold'], { leaseMs: Infinity });
+  await space.transact((tx) => {
+    for (const id of [3, 4]) {
+      tx.put(['seat', id, 'held'], { leaseMs: 5_000 });
+      tx.put(['seat', id, 'paid'], { leaseMs: Infinity });
+      tx.put(['seat', id, 'sold']);
+    }
+  });
+  await node.advance(6_000);
+  const seats = await space.getMany('seat', [1, 2, 3, 4]);
+  t.deepEqual(
+    seats.map((seat) => seat?.[2]),
+    [undefined, 'sold', 'sold', 'sold'],
+  );
 });
 
 test('a cancel ends both the run of a debounced job and the next one [15.7]', async (t) => {

@@ -23,8 +23,7 @@ test('`jobs` shows the tuples in each state, and which worker has them', async (
   t.like(json.states.claimed, { count: 1 });
   t.true(Date.parse(json.states.ready.oldest) > Date.parse(json.states.claimed.oldest));
   t.like(json.claims, [{ id: claim.id, failures: 1, job: { reasons: ['no disk\nleft'] } }]);
-  const result = { 'tuplet/bigint': { $int: `${2n ** 60n}` } };
-  t.deepEqual(json.claims[0].job.steps, [{ name: 'charge', result }]);
+  t.deepEqual(json.claims[0].job.steps, [{ name: 'charge', result: { $int: `${2n ** 60n}` } }]);
   t.is(json.claims[0].client, `${hostname()}:${process.pid}`);
   const [states = '', claims = ''] = (await jobs(client, space, undefined)).text.split('\n\n');
   t.regex(

@@ -11,6 +11,7 @@ import {
 } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { callerOf } from '../../calls/caller.ts';
+import { Failure } from '../../claims/failure.ts';
 import type { CallEvents } from '../../grpc/call.ts';
 import { streamEnded } from '../../grpc/errors.ts';
 import { t as m, PreparedTemplate } from '../../tuples/template.ts';
@@ -271,6 +272,17 @@ test('the warning for a failed tuple names it, and shows none of its data', asyn
   });
   await node.assign(17);
   t.is((await warned).message, 'a worker failed to process tuple 17 (order) (attempt 1)');
+});
+
+test('a Failure that passes its job to onDead causes no warning', async (t) => {
+  const warned = warningWith('tuple 2000');
+  const handler = (_: unknown, { id }: { id: number }): never => {
+    throw new Failure('declined', { retry: id === 20_002 });
+  };
+  const node = new FakeNode(t, handler, { onFailure: undefined, onDead: () => [] });
+  await node.assign(20_001);
+  await node.assign(20_002);
+  t.regex((await warned).message, /tuple 20002/);
 });
 
 /** Lets the test move the worker's timers, one second at a time. */

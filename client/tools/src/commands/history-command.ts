@@ -186,7 +186,7 @@ export function finishedJson(job: FinishedJob): object {
     })),
     steps: job.steps.map(({ name, result, finishedAt }) => ({
       name,
-      result: result === undefined ? undefined : valueToJson(result),
+      result: result === undefined ? undefined : valueToJson(result as Value),
       finishedAt: instant(finishedAt),
     })),
   };

@@ -31,8 +31,8 @@ export function addKeyCommands(program: Command): void {
   )
     .option(
       '--lease <duration>',
-      'delete the tuple after this time (default: keep its lease)',
-      parseLimit,
+      'delete the tuple after this time, or `never` (default: keep its lease)',
+      (text) => (text === 'never' ? Number.POSITIVE_INFINITY : parseLimit(text)),
     )
     .option('--delay <duration>', 'restart the job after this time, which can be 0', parseDuration)
     .option(

@@ -1,5 +1,5 @@
 /** Says how far a job has come, and why it must not continue. */
-import type { Ending, Job, Writable } from '@tuplet/client';
+import type { Ending, Job, Value, Writable } from '@tuplet/client';
 import type { Step } from '@tuplet/client/internal';
 import { restoredResult } from '@tuplet/client/internal';
 import { formatTuple, formatValue } from '../language/format.ts';
@@ -28,7 +28,7 @@ export function finishedSteps<Its extends Step>(
 
 /** The result of a step, without the records in which the SDK stores the types of some values. */
 export function resultText(result: Step['result']): string {
-  return result === undefined ? '' : formatValue(restoredResult(result) as Writable);
+  return result === undefined ? '' : formatValue(restoredResult(result as Value) as Writable);
 }
 
 /** The tuple that the current run began with. Undefined unless a debounced put has replaced it. */

@@ -109,15 +109,8 @@ function changeOf(
       const { tuple, lease, delay } = change.value;
       return { kind: 'write', tuple: tupleOf(tuple, lease, delay, `${at}.`, trace) };
     }
-    case 'put': {
-      const { tuple, lease, delay, delayMax } = change.value;
-      if (delayMax !== null && delay === null)
-        reject('REQUEST_INVALID', `${at}.delay_max`, 'needs `delay`');
-      const delayMsMax = delayMax === null ? undefined : durationMs(delayMax, `${at}.delay_max`, 0);
-      const put = tupleOf(tuple, lease, delay, `${at}.`, trace);
-      const delayMs = Math.min(put.delayMs ?? 0, delayMsMax ?? Infinity) || undefined;
-      return { kind: 'put', tuple: { ...put, delayMs }, restarts: delay !== null, delayMsMax };
-    }
+    case 'put':
+      return putOf(change.value, at, trace);
     case 'delete':
       return {
         kind: 'delete',
@@ -179,6 +172,19 @@ function changeOf(
       };
     }
   }
+}
+
+function putOf(message: contract.Put, at: string, trace: string | undefined): RequestedChange {
+  const { tuple, lease, delay, delayMax, removeLease } = message;
+  if (removeLease && lease !== null)
+    reject('REQUEST_INVALID', `${at}.remove_lease`, 'cannot be combined with `lease`');
+  if (delayMax !== null && delay === null)
+    reject('REQUEST_INVALID', `${at}.delay_max`, 'needs `delay`');
+  const delayMsMax = delayMax === null ? undefined : durationMs(delayMax, `${at}.delay_max`, 0);
+  const put = tupleOf(tuple, lease, delay, `${at}.`, trace);
+  const delayMs = Math.min(put.delayMs ?? 0, delayMsMax ?? Infinity) || undefined;
+  const [restarts, removesLease] = [delay !== null, removeLease || undefined];
+  return { kind: 'put', tuple: { ...put, delayMs }, restarts, delayMsMax, removesLease };
 }
 
 function fieldValuesOf(fields: readonly contract.FieldValue[], path: string): FieldValue[] {

@@ -85,14 +85,15 @@ function change(state: JobParts, space: SpaceId, effect: Effect): Row {
 function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple): void {
   const { tuples, timestampMs, revision } = state;
   const { rows } = tuples;
-  const { kind, completes, delayMsMax } = effect;
+  const { kind, completes, delayMsMax, removesLease } = effect;
   const old = tuples.kept(row);
   if (completes) finishClaim(state, row);
   // Until its receipt arrives, a claimed tuple counts towards the load of its session.
   const { session, sequence } = state.jobs.of(row).claim ?? {};
   if (session && sequence)
     state.sessions.resize(session, sequence, row, contents.bytes.length - rows.size(row));
-  const keepsLease = (kind === 'increment' || kind === 'put') && contents.leaseMs === undefined;
+  const keepsLease =
+    (kind === 'increment' || kind === 'put') && contents.leaseMs === undefined && !removesLease;
   tuples.replace(row, {
     // The revision of a claimed tuple identifies the claim.
     revision: rows.isClaimed(row) && !completes ? rows.revision(row) : revision,

@@ -115,7 +115,7 @@ export function prepare(state: GridParts, { attempt, age, part }: PrepareCommand
 
 /** A new tuple gets its row now, and with it its age and its key. Copies bytes, because entries share memory. */
 function prepareEffect(state: GridParts, space: SpaceId, effect: Effect): Effect {
-  const { kind, contents, delayMsMax, isTaken, completes, cancels } = effect;
+  const { kind, contents, delayMsMax, isTaken, completes, cancels, removesLease } = effect;
   const step = effect.step && copyOfStep(effect.step);
   const isNew = kind === 'insert' && contents !== undefined;
   const original = contents?.original;
@@ -128,6 +128,7 @@ function prepareEffect(state: GridParts, space: SpaceId, effect: Effect): Effect
       original: original && { ...original, steps: original.steps.map(copyOfStep) },
     },
     delayMsMax,
+    removesLease,
     isTaken,
     completes,
     step,

@@ -90,7 +90,7 @@ export class Plan {
   readonly #state: GridParts;
   readonly #space: SpaceId;
   readonly #isForRead: boolean;
-  readonly #hasRead: (tuple: TupleId) => boolean;
+  readonly #reads: () => readonly Reads[];
   readonly #byRow = new Map<Row, Draft>();
   // Most plans need none of these.
   #byKey: Map<string, Draft> | undefined;
@@ -103,8 +103,7 @@ export class Plan {
 
   /** `isForRead`: the plan only shows a transaction its own changes, so claims and intents are no obstacles. */
   constructor(state: GridParts, space: SpaceId, isForRead: boolean, reads: () => readonly Reads[]) {
-    this.#hasRead = (tuple) =>
-      reads().some(({ tuples, templates }) => templates.length > 0 || tuples.includes(tuple));
+    this.#reads = reads;
     this.#state = state;
     this.#space = space;
     this.#isForRead = isForRead;
@@ -238,9 +237,9 @@ export class Plan {
     if (this.#isSuperseded(draft)) return undefined;
     // It keeps the times that an earlier change has set.
     const earlier = draft.contents;
-    const tuple = earlier
-      ? { ...put.tuple, leaseMs: put.tuple.leaseMs ?? earlier.leaseMs, delayMs: earlier.delayMs }
-      : put.tuple;
+    const leaseMs = put.removesLease ? undefined : (put.tuple.leaseMs ?? earlier?.leaseMs);
+    const tuple = earlier ? { ...put.tuple, leaseMs, delayMs: earlier.delayMs } : put.tuple;
+    if (put.removesLease) draft.removesLease = true;
     const obstacle = this.#claimedByOther(draft) ?? this.#leaving(draft);
     return obstacle ?? this.#replace(key, draft, 'put', tuple);
   }
@@ -248,7 +247,11 @@ export class Plan {
   /** Semantics 15.7: whether a run puts its own record, and has not seen a debounced put that is newer. */
   #isSuperseded({ row, tuple, kind, completes, step }: Draft): boolean {
     if (tuple === undefined || kind !== 'none' || !(completes || step)) return false;
-    return this.#state.jobs.of(row).restart !== undefined && !this.#hasRead(tuple);
+    if (this.#state.jobs.of(row).restart === undefined) return false;
+    return !this.#reads().some(
+      ({ tuples, templates }) =>
+        tuples.includes(tuple) || templates.some((template) => this.matches(row, template)),
+    );
   }
 
   #delete(tagAndKey: Uint8Array, position: number): Obstacle | undefined {

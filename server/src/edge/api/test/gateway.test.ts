@@ -194,8 +194,8 @@ test('renew extends a lease, and cancel removes a tuple [3.14]', async (t) => {
   t.true((await client.call(methods.renew, { space, tupleId, lease })).renewed);
   await node.advance(8_000);
   t.is((await client.call(methods.count, { space })).count, 1);
-  t.true((await client.call(methods.cancel, { space, tupleId })).cancelled);
-  t.false((await client.call(methods.cancel, { space, tupleId })).cancelled);
+  t.true((await client.call(methods.cancel, { space, tupleId, delete: true })).cancelled);
+  t.false((await client.call(methods.cancel, { space, tupleId, delete: true })).cancelled);
   t.is((await client.call(methods.count, { space })).count, 0);
 });
 

@@ -33,7 +33,7 @@ type Init<Each extends Name> = Parameters<(typeof services)[Each]['request']['en
 type Probes = { readonly [Each in Name]: readonly Init<Each>[] };
 
 const allRights: Right[] = ['read', 'take', 'write', 'notify', 'observe'];
-const inTuples = ['tag', 'key', 'value', 'failure', 'cancellation', 'history', 'schedule'];
+const inTuples = ['tag', 'key', 'value', 'failure', 'deletion', 'history', 'schedule'];
 
 /**
  * Each user, and the marks that its rights allow it to see (docs/reference/rights.md). None can take in the vault,
@@ -46,7 +46,11 @@ const users: readonly (readonly [rights: Right[], space: string, maySee: string[
   [['write'], 'vault', ['definition']],
   [['observe'], 'vault', ['definition']],
   [['notify'], 'vault', ['definition', 'reader', ...inTuples]],
-  [['read'], 'vault', ['definition', 'stop', 'step', 'result', 'trace', 'wanted', ...inTuples]],
+  [
+    ['read'],
+    'vault',
+    ['definition', 'cancellation', 'step', 'result', 'trace', 'wanted', ...inTuples],
+  ],
 ];
 
 /** The requests of each RPC. Reads come first, so that the owner sees all marks before it changes them. */

@@ -3,6 +3,7 @@ package dev.tuplet;
 import dev.tuplet.v1.NewTuple;
 import dev.tuplet.v1.Put;
 import java.time.Duration;
+import java.time.temporal.ChronoUnit;
 import java.util.Objects;
 
 /**
@@ -11,12 +12,15 @@ import java.util.Objects;
  *
  * @param tuple the tuple
  * @param lease the tuple expires after this time. Null: never, but a put without a delay keeps the
- *     old lease
+ *     old lease. To remove that, pass {@link #FOREVER}
  * @param delay the tuple can be taken only after this time. Null: no delay
  * @param maxDelay only for {@link Space#put} with a delay: the job starts at most this long after
  *     the first put that it has not seen. Null: each put begins a new delay
  */
 public record Write(Record tuple, Duration lease, Duration delay, Duration maxDelay) {
+  /** A lease that never ends. */
+  public static final Duration FOREVER = ChronoUnit.FOREVER.getDuration();
+
   /** Checks that there is a tuple. */
   public Write {
     Objects.requireNonNull(tuple, "expected a tuple, got null");
@@ -45,14 +49,15 @@ public record Write(Record tuple, Duration lease, Duration delay, Duration maxDe
   NewTuple encode() {
     if (maxDelay != null) throw new IllegalArgumentException("only put can use maxDelay");
     var item = NewTuple.newBuilder().setTuple(Values.encodeTuple(tuple));
-    if (lease != null) item.setLease(Values.duration(lease));
+    if (lease != null && !lease.equals(FOREVER)) item.setLease(Values.duration(lease));
     if (delay != null && !delay.isZero()) item.setDelay(Values.duration(delay));
     return item.build();
   }
 
   Put encodePut() {
     var put = Put.newBuilder().setTuple(Values.encodeTuple(tuple));
-    if (lease != null) put.setLease(Values.duration(lease));
+    if (FOREVER.equals(lease)) put.setRemoveLease(true);
+    else if (lease != null) put.setLease(Values.duration(lease));
     if (delay != null) put.setDelay(Values.duration(delay));
     if (maxDelay != null) put.setDelayMax(Values.duration(maxDelay));
     return put.build();

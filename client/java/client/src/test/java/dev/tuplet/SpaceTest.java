@@ -24,6 +24,16 @@ class SpaceTest extends ServerTestBase {
   }
 
   @Test
+  void aPutCanRemoveALease() throws Exception {
+    space.define(Definition.of("held").key("1").unique());
+    space.put(Write.of(Tuple.of("held", 1)).lease(SHORT));
+    space.put(Write.of(Tuple.of("held", 1)).lease(Write.FOREVER));
+    space.put(Write.of(Tuple.of("held", 2)).lease(SHORT));
+    until(
+        () -> space.readMany(Template.of("held", Long.class)).equals(List.of(Tuple.of("held", 1))));
+  }
+
+  @Test
   void readManyReturnsAllMatchesOrFails() {
     var all = Template.of("many", Long.class);
     space.writeMany(IntStream.range(0, 1_000).mapToObj(n -> Tuple.of("many", n)).toList());
