@@ -101,7 +101,7 @@ export interface FinishedJob<Tuple = readonly unknown[]> {
   readonly outcome: JobOutcome;
   readonly writtenAt: Timestamp;
   readonly endedAt: Timestamp;
-  /** Why it failed, or was stopped or cancelled. */
+  /** Why it failed, or was cancelled or deleted. */
   readonly reason: string | undefined;
   /** The worker of the last attempt. */
   readonly worker: string | undefined;

@@ -87,7 +87,7 @@ test('a first waiter that blocks the others for long is a problem', async (t) =>
   await waiting(space, ['order', 'north', 9], ['order', 'north', 1]);
   t.deepEqual(await problemsAfter(client, 60_000), []);
   t.deepEqual(await problemsAfter(client, 3_600_000), [
-    '2 waiters in jobs have waited up to T for stock,north,*. order,north,9 needs stock,north,>=9 (adds -9), and has blocked the others for T, because the definition forbids overtaking. Add supply, or stop it.',
+    '2 waiters in jobs have waited up to T for stock,north,*. order,north,9 needs stock,north,>=9 (adds -9), and has blocked the others for T, because the definition forbids overtaking. Add supply, or cancel it.',
   ]);
 });
 

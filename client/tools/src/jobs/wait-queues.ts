@@ -124,11 +124,11 @@ function problemOf(
     return `No tuple matches. ${nearestText(nearest)}`;
   const lacksRecord = supply === 0 && !isSupplyTruncated && waiters.some(({ takes }) => !takes);
   if (lacksRecord && nowMs - sinceMs >= missingRecordMs)
-    return `No record matches. ${nearest ? nearestText(nearest) : 'Write one, or stop the waiters.'}`;
+    return `No record matches. ${nearest ? nearestText(nearest) : 'Write one, or cancel the waiters.'}`;
   const head = shown.find(({ isWoken }) => !isWoken);
   if (head === undefined || blockedSinceMs === undefined || nowMs - blockedSinceMs < blockedMs)
     return undefined;
-  return `${blockText(head, nowMs - blockedSinceMs)} Add supply, or stop it.`;
+  return `${blockText(head, nowMs - blockedSinceMs)} Add supply, or cancel it.`;
 }
 
 function nearestText({ fields, why }: Nearest): string {

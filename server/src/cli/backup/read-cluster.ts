@@ -98,7 +98,7 @@ export interface ClusterReader {
   add?(chunk: Uint8Array): Promise<void>;
   /** A tuple of the group. Valid only during the call. */
   tuple?(tuple: LoadedTuple, bytes: Uint8Array): void;
-  /** The claim, failures, steps, stop and trace of a tuple of the group. Called after all tuples. */
+  /** The claim, failures, steps, ending and trace of a tuple of the group. Called after all tuples. */
   job?(job: SnapshotJob): void;
   /** A definition of the group's tags. */
   definition?(item: SpaceDefinition): void;

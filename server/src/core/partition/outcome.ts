@@ -29,7 +29,7 @@ export type Outcome =
   | { readonly kind: 'miss'; readonly busy?: TupleId; readonly intent?: Intent }
   | DefineOutcome
   | { readonly kind: 'received' }
-  /** The jobs that were cancelled, stopped or retried, and those that need another entry. */
+  /** The jobs that were cancelled, deleted or retried, and those that need another entry. */
   | {
       readonly kind: 'changed';
       readonly tuples: readonly TupleId[];

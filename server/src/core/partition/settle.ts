@@ -76,11 +76,11 @@ export function settle(state: SettleParts, { space, claims }: SettleCommand): Se
   const stopped: number[] = [];
   for (const [position, claimed] of claims.entries()) {
     const { kind } = claimed.settlement;
-    const isStopped = mustStop(state, space, claimed);
-    if (isStopped) stopped.push(position);
-    if (isStopped && kind === 'begin') continue;
+    const isEnding = hasBecomeEnding(state, space, claimed);
+    if (isEnding) stopped.push(position);
+    if (isEnding && kind === 'begin') continue;
     // Semantics 5.26: the work must not go on.
-    const isRejected = isStopped && kind === 'wait';
+    const isRejected = isEnding && kind === 'wait';
     const hasSettled = settleOne(
       state,
       space,
@@ -92,7 +92,7 @@ export function settle(state: SettleParts, { space, claims }: SettleCommand): Se
 }
 
 /** Whether a claim exists, and its job has become ending since it began. */
-function mustStop(state: SettleParts, space: SpaceId, claimed: ClaimKey): boolean {
+function hasBecomeEnding(state: SettleParts, space: SpaceId, claimed: ClaimKey): boolean {
   const row = rowWith(state, space, claimed);
   if (row === noRow || !state.tuples.rows.isClaimed(row)) return false;
   return interruption(state, row, state.timestampMs) !== undefined;

@@ -15,7 +15,7 @@ export const watchAfterMs = 50;
  */
 const watchAfterMsMax = 2_000;
 const watchAfterRoundTrips = 4;
-/** A partition answers the watch of a stopped job at once. It is repeated after this many ms. */
+/** A partition answers the watch of an ending job at once. It is repeated after this many ms. */
 export const watchAgainMs = 1_000;
 /** Maximum number of watches that begin in one tick. */
 const watchesPerTickMax = 1_024;

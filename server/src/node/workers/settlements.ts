@@ -49,7 +49,7 @@ const extendEveryMs = 1_000;
 /** Each of these extensions outlasts an outage of this many ms. The end of the pause takes them back. */
 const outageMsMax = 600_000;
 
-const jobStopped: Failure = { reason: 'JOB_CANCELLED', message: 'the job was cancelled' };
+const jobCancelled: Failure = { reason: 'JOB_CANCELLED', message: 'the job was cancelled' };
 
 /** A report on its way to a partition. */
 interface Settlement {
@@ -195,7 +195,7 @@ export class Settlements {
   #answered(settlements: readonly Settlement[], answer: Answer): void {
     if (answer.kind === 'committed') for (const each of settlements) this.#finish(each, undefined);
     else if (answer.kind === 'settled') {
-      const [lost, stopped] = [new Set(answer.lost), new Set(answer.stopped)];
+      const [lost, ending] = [new Set(answer.lost), new Set(answer.stopped)];
       const { failure } = answer;
       if (failure !== undefined)
         this.#answered(
@@ -204,8 +204,7 @@ export class Settlements {
         );
       for (const [at, settlement] of settlements.entries()) {
         if (failure !== undefined && lost.has(at)) continue;
-        if (lost.has(at) || stopped.has(at))
-          this.#explain(settlement, lost.has(at), stopped.has(at));
+        if (lost.has(at) || ending.has(at)) this.#explain(settlement, lost.has(at), ending.has(at));
         else this.#finish(settlement, undefined);
       }
     } else if (isFailure(answer)) {
@@ -249,14 +248,14 @@ export class Settlements {
     this.blockedResults = { slots: this.#context.slotsOf(results.slice(0, manyMax)) };
   }
 
-  /** Finds out why a claim has ended, or why its job was stopped. */
-  #explain(settlement: Settlement, isLost: boolean, isStopped: boolean): void {
+  /** Finds out why a claim has ended, or why its job is ending. */
+  #explain(settlement: Settlement, isLost: boolean, isEnding: boolean): void {
     const { report, job } = settlement;
     const { outcome } = report.item;
     const fits = (why: Failure | undefined): why is Failure =>
-      why?.reason === (isStopped ? 'JOB_CANCELLED' : 'TUPLE_DELETED');
+      why?.reason === (isEnding ? 'JOB_CANCELLED' : 'TUPLE_DELETED');
     const explained = (known: Failure | undefined): void => {
-      const fallback = isStopped ? jobStopped : claimLost;
+      const fallback = isEnding ? jobCancelled : claimLost;
       const why = fits(known) ? known : fallback;
       if (job !== undefined) this.#jobs.interrupt(job, why);
       this.#finish(settlement, isLost || outcome.kind === 'begin' ? why : undefined);
@@ -316,10 +315,10 @@ export function rejectedEnd(
   // A retry would only repeat the work, and get the same results.
   const isFinal = errorRow(reason).code === 'INVALID_ARGUMENT';
   const text = isFinal && field ? `${field}: ${message}` : message;
-  const isStopped = reason === 'JOB_CANCELLED' && field === fieldOf(0);
+  const isEnding = reason === 'JOB_CANCELLED' && field === fieldOf(0);
   const outcome: SettleItem['outcome'] =
-    isStopped || fullReasons.has(reason)
-      ? { kind: 'release', retryMs: isStopped ? 0 : fullDelayMs }
+    isEnding || fullReasons.has(reason)
+      ? { kind: 'release', retryMs: isEnding ? 0 : fullDelayMs }
       : { kind: 'fail', reason: shortened(text), retryMs: undefined, isFinal };
   return { ...ownReport(item, outcome), id, rejection };
 }

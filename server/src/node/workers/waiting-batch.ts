@@ -12,7 +12,7 @@ export class WaitingBatch {
   readonly #jobs = new Map<ClaimedJob, Cancel>();
   #dueMs = 0;
 
-  /** `release` gets the jobs that were cancelled or stopped, or have lost their claim. */
+  /** `release` gets the jobs that were cancelled or deleted, or have lost their claim. */
   constructor(context: WorkerContext, release: (job: ClaimedJob) => void) {
     this.#context = context;
     this.#release = release;

@@ -103,7 +103,7 @@ export class WorkerContext {
     this.#timers?.add(spaces.onChange(wake));
   }
 
-  /** Waits up to `waitMs` until a claim ends, or its job is stopped. */
+  /** Waits up to `waitMs` until a claim ends, or its job is ending. */
   watch({ tuple, revision }: ClaimKey, waitMs: number, answered: (answer: Answer) => void): Cancel {
     const { space } = this.options;
     return this.ports.call({ kind: 'watch-claim', space, tuple, revision, waitMs }, answered);

@@ -77,7 +77,7 @@ export class Budgets {
     );
   }
 
-  /** A job must always be able to fail or stop. If its space has no room, the reason is cut off instead. */
+  /** A job must always be able to fail or be cancelled. If its space has no room, the reason is cut off instead. */
   fittingReason(space: SpaceId, reason: string): string {
     if (reason.length <= shortReasonLength) return reason;
     if (this.#context.ports.heldFor(space) < workShare * this.budgetBytes(space)) return reason;

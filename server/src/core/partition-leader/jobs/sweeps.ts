@@ -1,5 +1,5 @@
 /**
- * Cancels, stops or retries all jobs that match a template (protocol B1).
+ * Cancels, deletes or retries all jobs that match a template (protocol B1).
  *
  * A running job can write its next stage before the entry that cancels it is applied. So a sweep also changes
  * the matches that appear while it lasts. It logs that in the turn in which they appear, and so before any

@@ -198,8 +198,8 @@ function answerOf(kind: ChangeRequest['kind'], result: Result, partition: Partit
 /** A request for one claim fails unless its outcome has taken effect. */
 function answerForOne(answer: Settled, outcome: SettleItem['outcome']['kind']): Answer {
   const isLost = answer.lost.length > 0;
-  if (answer.stopped?.length && (isLost || outcome === 'begin')) return jobStopped;
+  if (answer.stopped?.length && (isLost || outcome === 'begin')) return jobEnding;
   return isLost ? claimLost : answer;
 }
 
-const jobStopped: Failure = describeRejection(rejected('job-ending'));
+const jobEnding: Failure = describeRejection(rejected('job-ending'));

@@ -1,4 +1,4 @@
-/** Cancels, stops or retries the matching jobs of some partitions, in one or two rounds (protocol B1). */
+/** Cancels, deletes or retries the matching jobs of some partitions, in one or two rounds (protocol B1). */
 import { errorRow } from '@tuplet/proto';
 import type { CallId, PartitionId, SpaceId } from '../../../base/ids.ts';
 import type { FromLeader, Sweep, SweepRound, ToLeader } from '../../../schema/gen/coordination.ts';

@@ -58,7 +58,7 @@ public final class WorkerOptions {
     return with(start -> start.getClaimOptionsBuilder().setCrashesMax(limit));
   }
 
-  /** Stops a job that is not done this long after it was written. Default: no limit. */
+  /** Ends a job that is not done this long after it was written. Default: no limit. */
   public WorkerOptions deadline(Duration deadline) {
     return with(start -> start.getClaimOptionsBuilder().setDeadline(Values.duration(deadline)));
   }
