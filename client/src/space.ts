@@ -497,8 +497,8 @@ export class Space {
   }
 
   /**
-   * Inserts a tuple, or replaces the one with the same unique key. The old one's lease, delay,
-   * failures and steps continue. To change only some fields, use `update`.
+   * Inserts a tuple, or replaces the one with the same unique key. Without `delayMs`, it keeps the old one's lease,
+   * delay, failures and steps. To change only some fields, use `update`.
    *
    * ```ts
    * await space.put(['user', 42, { name: 'Ann' }]);
@@ -560,8 +560,8 @@ export class Space {
   }
 
   /**
-   * Removes tuples for good, and resolves with their number. No code runs for a job, so whatever its steps hold
-   * is not given back: to let a job clean up, use `cancel`.
+   * Removes tuples for good, and resolves with their number. `onDead` does not run, so the steps of a job are not
+   * undone. To let a job clean up, use `cancel`.
    *
    * ```ts
    * await space.delete(User, 42); // by its unique key
@@ -594,8 +594,8 @@ export class Space {
   }
 
   /**
-   * Atomically sets fields of one matching tuple, and resolves with false if nothing matches. All other fields stay, and
-   * so do its lease, and the state, delay, failures and steps of a job. The template is a condition, as for `increment`.
+   * Atomically sets fields of one matching tuple, and resolves with false if nothing matches. The tuple keeps its other
+   * fields and its lease, and a job its state, delay, failures and steps. The template is a condition, as for `increment`.
    *
    * ```ts
    * await space.update(Order.where({ id, state: 'open' }), { note: 'confirmed by phone' });

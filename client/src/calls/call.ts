@@ -50,7 +50,7 @@ export class Call<Result, Name extends CallName = CallName> extends Operation<Na
 
   override succeed(): void {
     this.#unlisten?.();
-    // Two steps, as through `SpaceCalls.run`, so the program continues right after the second one.
+    // The result needs two microtasks to pass `SpaceCalls.run`, so this is set just before the program continues.
     if (this.stage === 'unconfirmed') void resolved.then().then(() => this.#delivered());
     this.#resolve?.(this.#result as Result);
   }

@@ -216,7 +216,7 @@ export interface SelectOptions extends CallOptions {
 
 /** Options of `cancel` and `delete`. `states` needs a template. */
 export interface CancelOptions extends SelectOptions {
-  /** Why, in up to 500 characters. `onDead` gets it, and it is the message of `claim.signal.reason`. */
+  /** Why, in up to 500 characters. It is the message of `claim.signal.reason`. After a cancel, `onDead` gets it too. */
   readonly reason?: string;
 }
 export const cancelChecks: Checks<CancelOptions> = {
@@ -301,7 +301,7 @@ export function listOf<Item extends object>(what: string, checks: Checks<Item>) 
   };
 }
 
-/** What other libraries call our options. */
+/** Likely wrong names of options, each with the right one. */
 const usualNames = new Map([
   ['max', 'limit'],
   ['timeoutMs', 'waitMs'],

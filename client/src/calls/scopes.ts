@@ -19,9 +19,11 @@ export const transactionScope: AsyncLocalStorage<{
 
 /** A run of a worker's handler. */
 export interface HandlerScope {
-  /** Set from when its job begins to wait until the handler has ended. Returns the error for a call. */
+  /** Returns the error for a call. Set only between the start of a wait and the end of the handler. */
   fence?: (() => TupletError) | undefined;
 }
+
+/** The handler that the running code belongs to. */
 export const handlerScope: AsyncLocalStorage<HandlerScope> = new AsyncLocalStorage();
 
 /** Throws if a method of a space must not be called here. */
@@ -34,7 +36,7 @@ export function checkScope(method: Method, { host, spaceName }: Target): void {
   ) {
     const message = `space.${method.name} was called inside a transaction, but is not a part of it; use \`tx\`, or move the call out of the function`;
     if (target.host === host || host.location.isFolder) throw errorFor('REQUEST_INVALID', message);
-    // Tests provoke a conflict with a second client.
+    // Only a warning, because tests use a second client to provoke a conflict.
     warnOnce(message);
   }
   const fence = handlerScope.getStore()?.fence;

@@ -86,15 +86,15 @@ export interface Claim<Tuple = unknown> {
   /**
    * The steps of earlier attempts, by name. In `onDead`, these are the steps to undo.
    *
-   * It also contains the steps that started but never
-   * returned, because they threw or their process died. They may have taken effect. To find out,
-   * run such a step again with `step`: it gets the same key. The result of a `waitFor` is always a list of tuples.
+   * It also contains the steps that started but never returned, because they threw or their process died. They may have
+   * taken effect. To find out, run such a step again with `step`: it gets the same key. The result of a `waitFor` is
+   * always a list of tuples.
    */
   readonly steps: ReadonlyMap<string, BegunStep>;
 
   /**
    * True if the claim is lost. `signal` aborts at the same time. Outside a worker, the SDK watches for
-   * a cancellation only if your program uses `signal`.
+   * a cancel or a delete only if your program uses `signal`.
    */
   readonly isLost: boolean;
 

@@ -38,7 +38,7 @@ export function restored(value: Value | undefined): unknown {
   return new Naming(values[0] ?? null, fields).convert(values);
 }
 
-/** Leaves other errors to the encoder. */
+/** Wraps the values whose type would be lost. The encoder rejects those that cannot be stored at all. */
 function wrapped(value: unknown, depth: number): unknown {
   if (typeof value === 'bigint') return { [bigint]: value };
   if (typeof value !== 'object' || value === null) return value;

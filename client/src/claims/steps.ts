@@ -41,6 +41,7 @@ export function idempotencyKeyOf(job: TupleMeta | undefined): string {
   return `${job?.originalId ?? job?.id}-${job?.writtenAt?.toMilliseconds()}`;
 }
 
+/** The idempotency key of a step. */
 export function stepKeyOf(job: TupleMeta | undefined, name: string): string {
   return `${idempotencyKeyOf(job)}-${encodeURIComponent(name)}`;
 }

@@ -6,13 +6,14 @@ import { setImmediate } from 'node:timers';
 import { errorFor, type TupletError } from '../error.ts';
 import { warnOnce } from '../warn-once.ts';
 
+/** Watches a handler from the start of its wait until it has ended. */
 export class Suspension {
   /** The error that the handler gets. */
   readonly error: TupletError;
   readonly #method: string;
-  /** Whether the program has looked at the reason, as a `catch` block that rethrows it does. */
+  /** Whether the program has read `error.reason`, as a `catch` block that rethrows it does. */
   #isRecognized = false;
-  /** Whether the handler has tried to go on. */
+  /** Whether the handler has called the claim or the space since. */
   #hasCalled = false;
   /** Whether the handler has waited for I/O since. */
   #isSlow = false;
@@ -48,6 +49,7 @@ export class Suspension {
   }
 }
 
+/** Returns a new JOB_SUSPENDED error. */
 export function suspended(): TupletError {
   const message = 'the job waits, and its handler will run again; rethrow this error';
   return errorFor('JOB_SUSPENDED', message);

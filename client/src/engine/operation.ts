@@ -164,7 +164,7 @@ export abstract class Operation<Name extends CallName = CallName> {
   /** Tuples that the program has received, but whose receipts are not confirmed. */
   unreceived: readonly number[] = [];
 
-  /** Whether the program has continued with these tuples. After `succeed`, it can still exit before that. */
+  /** Whether the program has received these tuples. It can exit between `succeed` and that moment. */
   isDelivered = false;
 
   /** Throws EncodeError if the request is invalid. */

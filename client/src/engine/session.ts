@@ -236,7 +236,7 @@ export class Session {
     if (take.unreceived.length === 0) this.#host.received(take);
   }
 
-  /** Requests with the unconfirmed receipts of all tuples that the program has taken and got. */
+  /** Requests with the unconfirmed receipts of all taken tuples that the program has received. */
   owedReceipts(): AcknowledgeRequest[] {
     const { id: sessionId, lowWatermark } = this;
     const owed = this.#operations

@@ -34,7 +34,7 @@ interface ReceiptsHost {
 
 const hosts = new Set<ReceiptsHost>();
 
-/** Call it for each new client, and the result when that is closed. */
+/** Call it for each new client. Call the returned function when the client is closed. */
 export function sendReceiptsAtExit(host: ReceiptsHost): () => void {
   // First, because another listener can end the process.
   if (hosts.size === 0) process.prependListener('exit', onExit);

@@ -12,6 +12,7 @@ const retryMs = 50;
 
 const { path, request, response } = SessionService.methods.acknowledge;
 
+/** Sets `started` at once, and `confirmed` for each client when a server has all its receipts. */
 export function sendReceipts({ started, clients }: LastReceiptsInput): void {
   raise(started);
   // If the token file of one client is gone, the others continue.

@@ -135,7 +135,7 @@ export interface Transaction {
   /** See `Space.update`. If no tuple matches at the commit, the transaction rejects with CONDITION_FAILED. */
   update<const From extends Template>(template: From, values: NewValues<From>): void;
 
-  /** Removes the tuple with this key, and lets no job clean up: see `Space.delete`. */
+  /** Removes the tuple with this key. `onDead` does not run: see `Space.delete`. */
   delete(tag: TagOrType, key: Writable): void;
 
   /**

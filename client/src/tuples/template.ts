@@ -383,9 +383,7 @@ export interface Matchers {
   ): Union<MatchedTuple<Patterns[number]>>;
 }
 
-/**
- * Encodes a template as a `tuplet.v1.Template` message. Throws EncodeError if the template is invalid.
- */
+/** Encodes a template as a `tuplet.v1.Template` message. Throws EncodeError if the template is invalid. */
 export function templateBytes(template: Template): Uint8Array {
   return encodeTemplate(new PreparedTemplate(template).specs);
 }

@@ -165,7 +165,7 @@ export function checkDelta({ delta }: { readonly delta: Uint8Array }): void {
   if (canonicalValue(delta) !== delta) throw malformed('a delta is not a value in canonical form');
 }
 
-/** Checks the new value of a field like a delta. */
+/** Checks that the new value of a field is canonical, because it becomes a part of a stored tuple. */
 export function checkFieldValue({ value }: { readonly value: Uint8Array }): void {
   if (canonicalValue(value) !== value) throw malformed('a field is not a value in canonical form');
 }

@@ -161,7 +161,7 @@ export function required(bytes: Uint8Array | null, field: string): Uint8Array {
   return bytes;
 }
 
-/** A reason that the caller has left out gets a default text. */
+/** The shortened reason for a cancel or a delete, or a default text if it is empty. */
 export function cancelReasonOf(reason: string, deletes = false): string {
   return shortened(reason) || (deletes ? 'the tuple was deleted' : 'the job was cancelled');
 }

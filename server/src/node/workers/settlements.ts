@@ -121,7 +121,7 @@ export class Settlements {
     }
   }
 
-  /** Fails a job for good that the worker has never got. */
+  /** Fails a job for good, without sending it to the worker. */
   refuse(unassigned: TakenClaim, reason: string): void {
     const report = ownReport(unassigned, { kind: 'fail', reason, retryMs: 0, isFinal: true });
     this.#add({ report, job: undefined, unassigned });

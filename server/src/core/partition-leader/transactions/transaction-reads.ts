@@ -742,7 +742,7 @@ export class TransactionReads {
     const { openReads } = this.#context;
     const { space, from, message, reservation } = call;
     const { conflicts, takes, changes, readOnlyUser, earlier } = call.transaction;
-    // The run is void. With this answer, its function could see a state that never existed.
+    // An earlier read is no longer valid. With this answer, the function could see a state that never existed.
     if (earlier?.some((id) => openReads.get(space, id) === undefined)) {
       this.#fail(call, describeRejection(rejected('conflict')));
       return;

@@ -8,7 +8,7 @@ import type { NamedFields } from './fields.ts';
 const offsets = new FieldOffsets();
 const nothing = encodeValue(null);
 
-/** Sets fields of a tuple. One from before a nullable field was added gets null in the fields that it lacks. */
+/** Sets fields of a tuple. A tuple that is older than some nullable fields is padded with null. */
 export function updated(
   tuple: Uint8Array,
   { fields, tupleBytesMax }: UpdateAction,

@@ -64,6 +64,7 @@ const shrinkingCrashes = 6;
 
 const never = Number.POSITIVE_INFINITY;
 
+/** The outcomes with which a run of a job can finish. */
 type WorkOutcome = Extract<JobOutcome, 'completed' | 'cancelled' | 'failed' | 'expired'>;
 
 function change({ jobs }: Pick<JobParts, 'jobs'>, row: Row, parts: Partial<Job>): void {
@@ -690,7 +691,10 @@ export function cancelJob(state: JobParts, row: Row, reason: string): void {
     endJob(state, row, finishJob(state, row, job.ending));
 }
 
-/** Makes a job ending, and ends its delay or its wait. A claim continues. A run that was to follow will only end, too. */
+/**
+ * Makes a job ending, and ends its delay or its wait. A claim continues. If the job is debounced, a cancel also cancels
+ * its next run, and any other cause drops that run.
+ */
 export function interruptJob(state: JobParts, row: Row, cause: EndingCause, reason: string): void {
   const { tuples, jobs } = state;
   const { restart } = jobs.of(row);

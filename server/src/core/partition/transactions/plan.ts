@@ -101,7 +101,10 @@ export class Plan {
    */
   #taken: Map<Draft, Pick<Draft, 'row' | 'contents'>> | undefined;
 
-  /** `isForRead`: the plan only shows a transaction its own changes, so claims and intents are no obstacles. */
+  /**
+   * `isForRead`: the plan only shows a transaction its own changes, so claims and intents are no obstacles.
+   * `reads` returns its reads in this partition, for `#isSuperseded`.
+   */
   constructor(state: GridParts, space: SpaceId, isForRead: boolean, reads: () => readonly Reads[]) {
     this.#hasRead = (tuple) =>
       reads().some(({ tuples, templates }) => templates.length > 0 || tuples.includes(tuple));
