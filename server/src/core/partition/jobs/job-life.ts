@@ -693,7 +693,7 @@ export function cancelJob(state: JobParts, row: Row, reason: string): void {
 
 /**
  * Makes a job ending, and ends its delay or its wait. A claim continues. If the job is debounced, a cancel also cancels
- * its next run, and any other cause drops that run.
+ * its next run. The lease is that of the newer put, so its end removes that run.
  */
 export function interruptJob(state: JobParts, row: Row, cause: EndingCause, reason: string): void {
   const { tuples, jobs } = state;
