@@ -50,7 +50,7 @@ import {
   tupleBytes,
   valueBytes,
 } from './calls/request-fields.ts';
-import { checkScope } from './calls/scopes.ts';
+import { checkNotOwnJob, checkScope } from './calls/scopes.ts';
 import type { SpaceAddress } from './calls/space-address.ts';
 import { SpaceCalls, type SpaceHost } from './calls/space-calls.ts';
 import type { Claim } from './claims/claim.ts';
@@ -512,11 +512,13 @@ export class Space {
     tuple: Storable<Fields>,
     options?: PutOptions,
   ): Promise<Written> {
-    return this.#calls.run(methods.put, optionsFor(tuple, options), putChecks, () => {
+    return this.#calls.run(methods.put, optionsFor(tuple, options), putChecks, async () => {
       const transaction = { changes: [toPut(tuple, options)] };
-      return this.#calls.send('commit', { transaction }, options, ({ result }) =>
+      const written = await this.#calls.send('commit', { transaction }, options, ({ result }) =>
         toWritten(result?.kind === 'written' ? result.value : null),
       );
+      if (options?.delayMs !== undefined) checkNotOwnJob(written.id);
+      return written;
     });
   }
 

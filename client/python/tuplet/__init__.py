@@ -11,7 +11,7 @@ import os
 # Without this, gRPC loses calls if the process forks. It reads the setting when it is imported.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "1")
 
-from ._claim import Batch, Claim
+from ._claim import Batch, Claim, Ending
 from ._client import Client
 from ._contract import TupletError
 from ._failure import Failure
@@ -21,6 +21,7 @@ from ._named import where
 from ._notify import Event, Reader, Subscription
 from ._space import Space
 from ._step_results import step_result
+from ._steps import Step
 from ._transaction import Transaction
 from ._values import Matcher, Timestamp, at_least, at_most, contains
 from ._wait_queues import Waiter, WaitQueue, WaitQueues
@@ -35,6 +36,7 @@ __all__ = [
     "Batch",
     "Claim",
     "Client",
+    "Ending",
     "Event",
     "Failure",
     "FinishedJob",
@@ -43,6 +45,7 @@ __all__ = [
     "Reader",
     "Schedule",
     "Space",
+    "Step",
     "Subscription",
     "Timestamp",
     "Transaction",

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from ._awaiting import must_await
 from ._contract import TupletError, log, names, number
 from ._named import declared_tag, defined, definitions_of, is_type, normalized, path_of
+from ._scopes import check_not_own_job
 from ._values import (
     Field,
     Fields,
@@ -216,7 +217,9 @@ class Grid(Queries):
                 does not wait. A run that has begun finishes first, with the old tuple.
             max_delay: the job starts at most this long after the first put that it has not seen.
         """
-        await self._change(put_of(fields, lease, delay, max_delay))
+        answer = await self._change(put_of(fields, lease, delay, max_delay))
+        if delay is not None:
+            check_not_own_job(answer.written.tuple_id)
 
     async def update(
         self, template: Sequence[Any], values: Mapping[Any, Any] | None = None, /, **named: Any

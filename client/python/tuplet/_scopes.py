@@ -19,12 +19,13 @@ current_handler: ContextVar[_Run | None] = ContextVar("handler", default=None)
 def check_scope(space: Space) -> None:
     """Raises an error if a method of a space must not be called here."""
     tx = current_transaction.get()
-    if tx and tx._is_running and _location(tx._space) == _location(space):
+    if tx and tx._is_running:
         text = "the space was called inside a transaction, but the call is not a part of it"
         fix = "Use `tx`, or move the call out of the function."
-        if tx._space._client is space._client:
+        if (tx._space._client, tx._space.name) == (space._client, space.name):
             raise tx._discarded or TupletError("REQUEST_INVALID", text, fix)
-        warn_once(f"{text}. {fix}")  # Tests provoke a conflict with a second client.
+        # A repeated read of another space does no harm, and tests provoke a conflict this way.
+        warn_once(f"{text}. {fix}")
     if handler := current_handler.get():
         handler.check_not_suspended()
 
@@ -37,5 +38,8 @@ def check_outside_transaction(method: str) -> None:
         raise tx._discarded or TupletError("REQUEST_INVALID", text, fix)
 
 
-def _location(space: Space) -> tuple[str, set[str]]:
-    return space.name, set(space._client._addresses)
+def check_not_own_job(tuple_id: int) -> None:
+    """Warns if a handler has put the tuple with this id, and that is its own job."""
+    if (handler := current_handler.get()) and tuple_id in (x.tuple_id for x in handler.claims):
+        text = "a handler has started its own job over with space.put, which also undoes a cancel"
+        warn_once(f"{text}; call tx.put in claim.complete instead")

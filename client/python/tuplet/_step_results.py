@@ -29,8 +29,8 @@ C = TypeVar("C", bound=type)
 
 _DATE, _ZONE = "tuplet/date", "tuplet/zone"
 _NAMED, _NAMES, _CLASS = "tuplet/tuple", "tuplet/names", "tuplet/class"
-_TUPLE, _BIGINT = "tuplet/python-tuple", "tuplet/bigint"
-_MARKS = {_DATE, _NAMED, _TUPLE, _BIGINT}
+_TUPLE, _BIGINT, _BUFFER = "tuplet/python-tuple", "tuplet/bigint", "tuplet/buffer"
+_MARKS = {_DATE, _NAMED, _TUPLE, _BIGINT, _BUFFER}
 
 _registered: WeakSet[type] = WeakSet()
 
@@ -89,7 +89,9 @@ def _restored(value: Any, needs_classes: bool) -> Any:
         return _datetime(value[_DATE], value.get(_ZONE, 0))
     if _NAMED in value:
         return _instance(value, needs_classes)
-    return tuple(value[_TUPLE]) if _TUPLE in value else value.get(_BIGINT, value)
+    if _TUPLE in value:
+        return tuple(value[_TUPLE])
+    return value.get(_BIGINT, value.get(_BUFFER, value))
 
 
 def _datetime(at: Timestamp, zone: str | float | None) -> datetime:

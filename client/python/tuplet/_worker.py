@@ -197,7 +197,10 @@ class Worker:
             _current.set(self)
             await resolved(self._on_failure(error, claim))
 
-        self._spawn(call())
+        # Such a Failure is how a handler passes its job to `on_dead`.
+        is_final = isinstance(error, Failure) and not error.retry and not claim.ending
+        if not (is_final and self._on_dead and self._on_failure is _warn):
+            self._spawn(call())
 
 
 class _Run:

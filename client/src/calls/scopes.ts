@@ -19,6 +19,7 @@ export const transactionScope: AsyncLocalStorage<{
 
 /** A run of a worker's handler. */
 export interface HandlerScope {
+  readonly jobs: readonly { readonly claim: { readonly id: number } }[];
   /** Returns the error for a call. Set only between the start of a wait and the end of the handler. */
   fence?: (() => TupletError) | undefined;
 }
@@ -29,14 +30,13 @@ export const handlerScope: AsyncLocalStorage<HandlerScope> = new AsyncLocalStora
 /** Throws if a method of a space must not be called here. */
 export function checkScope(method: Method, { host, spaceName }: Target): void {
   const { target, run } = transactionScope.getStore() ?? {};
-  if (
-    run?.isRunning &&
-    target?.spaceName === spaceName &&
-    target.host.location.name === host.location.name
-  ) {
-    const message = `space.${method.name} was called inside a transaction, but is not a part of it; use \`tx\`, or move the call out of the function`;
-    if (target.host === host || host.location.isFolder) throw errorFor('REQUEST_INVALID', message);
-    // Only a warning, because tests use a second client to provoke a conflict.
+  if (run?.isRunning && target !== undefined) {
+    const isSame =
+      target.spaceName === spaceName && target.host.location.name === host.location.name;
+    const message = `space.${method.name} was called inside a transaction, but is not a part of it; ${isSame ? 'use `tx`, or ' : ''}move the call out of the function`;
+    if (isSame && (target.host === host || host.location.isFolder))
+      throw errorFor('REQUEST_INVALID', message);
+    // A repeated read of another space does no harm, and tests use a second client to provoke a conflict.
     warnOnce(message);
   }
   const fence = handlerScope.getStore()?.fence;
@@ -48,4 +48,12 @@ export function checkOutsideTransaction({ name }: Method): void {
   if (!transactionScope.getStore()?.run.isRunning) return;
   const message = `claim.${name.replace('claim.', '')} was called inside a transaction, but is not a part of it; call it before or after the transaction`;
   throw errorFor('REQUEST_INVALID', message);
+}
+
+/** Warns if a handler has put the tuple with this id, and that is its own job. */
+export function checkNotOwnJob(id: number): void {
+  if (!handlerScope.getStore()?.jobs.some(({ claim }) => claim.id === id)) return;
+  warnOnce(
+    'a handler has started its own job over with space.put, which also undoes a cancel; call tx.put in claim.complete instead',
+  );
 }

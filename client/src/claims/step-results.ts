@@ -1,6 +1,6 @@
 /**
- * Stores the results of steps so that they come back as they were. A Date, a small bigint and a tuple with named fields
- * would come back as a Timestamp, a number and a record, so each is wrapped in a record that names its type.
+ * Stores the results of steps so that they come back as they were. A Date, a Buffer, a small bigint and a tuple with named
+ * fields would come back as a Timestamp, a Uint8Array, a number and a record, so each is wrapped in a record that names its type.
  */
 import { isDate } from 'node:util/types';
 import { decodeValue, limits, Timestamp } from '@tuplet/proto';
@@ -11,6 +11,7 @@ import { fromStored, type Value } from '../tuples/value.ts';
 
 const date = 'tuplet/date';
 const bigint = 'tuplet/bigint';
+const buffer = 'tuplet/buffer';
 const tuple = 'tuplet/tuple';
 const names = 'tuplet/names';
 
@@ -35,6 +36,7 @@ export function restored(value: Value | undefined): unknown {
   if (!isRecord(value)) return value;
   const { [date]: time, [bigint]: integer, [tuple]: list, [names]: fieldNames } = value;
   if (time instanceof Timestamp) return time.toDate();
+  if (value[buffer] instanceof Uint8Array) return Buffer.from(value[buffer]);
   if (typeof integer === 'bigint' || Number.isInteger(integer)) return BigInt(integer as number);
   if (!Array.isArray(list) || !Array.isArray(fieldNames))
     return mapValues(value, (each) => restored(each as Value));
@@ -52,13 +54,14 @@ function wrapped(value: unknown, depth: number): unknown {
   if (depth > limits.valueDepthMax)
     throw errorFor('VALUE_INVALID', `value nests deeper than ${limits.valueDepthMax} levels`);
   if (isDate(value)) return { [date]: value };
+  if (Buffer.isBuffer(value)) return { [buffer]: value };
   const inner = (each: unknown): unknown => wrapped(each, depth + 1);
   const naming = namingOf(value);
   if (naming !== undefined)
     return { [tuple]: naming.toList(value).map(inner), [names]: naming.names };
   if (Array.isArray(value)) return value.map(inner);
   if (!isRecord(value)) return value;
-  if (date in value || bigint in value || tuple in value)
+  if ([date, bigint, buffer, tuple].some((key) => key in value))
     throw errorFor(
       'VALUE_INVALID',
       'keys that begin with tuplet/ are reserved in the result of a step',

@@ -136,6 +136,11 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
       `the tuple has no field ${field}, which belongs to the unique key of tag ${tag}`,
   ],
   'key-exists': ['KEY_EXISTS', keyExists],
+  'key-stuck': [
+    'KEY_EXISTS',
+    (tag, key) =>
+      `the unique key ${key} of tag ${tag} belongs to an ending job with steps, but its worker has no onDead, so a new job would never run; delete the old job first, or give the worker an onDead`,
+  ],
   'batch-key-exists': [
     'BATCH_HAS_DUPLICATE',
     (tag, key, state) =>
@@ -174,6 +179,8 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
 };
 
 function keyExists(tag: string, key: string, state: string): string {
-  const where = state === 'dead' ? ' in a dead job' : '';
-  return `the unique key ${key} of tag ${tag} exists${where}; to replace its tuple, use put, or tx.put in a transaction`;
+  const exists = `the unique key ${key} of tag ${tag} exists`;
+  return state === 'dead'
+    ? `${exists} in a dead job; redrive that job, or delete it first`
+    : `${exists}; to replace its tuple, use put, or tx.put in a transaction`;
 }

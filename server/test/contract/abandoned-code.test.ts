@@ -197,11 +197,28 @@ test('a transaction warns of a second client, and of a nested edit that it does 
   t.regex(warnings[1] ?? '', /assigned to field 1 of tag "cart"/);
 });
 
+test('a change outside of a commit causes a warning if it can do harm [15.7, 15.11]', async (t) => {
+  const { client, space } = await startHouse(t);
+  const warnings = warningsOf(t);
+  await client.admin.createSpace('mails');
+  await space.transact(() => client.space('mails').write(['mail']));
+  await space.define('poll', { key: 1, unique: true });
+  await space.write(['poll', 1]);
+  space.worker(['poll', m.int], async (poll) => {
+    await space.put(poll, { delayMs: 3_600_000 });
+    return [['polled']];
+  });
+  await space.take(['polled']);
+  t.regex(warnings[0] ?? '', /space.write was called inside a transaction/);
+  t.regex(warnings[1] ?? '', /has started its own job over/);
+});
+
 test('the result of a step comes back as it was, also in a retry [5.20]', async (t) => {
   const { space } = await startHouse(t);
   const Seat = await space.define('seat', { fields: { id: m.int, at: m.timestamp } });
   const seat = Seat({ id: 1, at: new Date(5) });
-  const result = { date: new Date(7), stamp: new Timestamp(7, 1), cents: 5n, seats: [seat] };
+  const bytes = [Buffer.from('pdf'), Uint8Array.of(1)];
+  const result = { date: new Date(7), stamp: new Timestamp(7, 1), cents: 5n, seats: [seat], bytes };
   await space.write(['order']);
   for (const attempt of [0, 1]) {
     const claim = await space.claim(['order']);

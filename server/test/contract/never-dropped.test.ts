@@ -1,5 +1,5 @@
 /** Only a worker or `delete` removes a job that has steps, and only a delay starts a job over (semantics 5.22, 15.6, 15.7). */
-import { type Claim, Failure, t as m, metaOf, type Space } from '@tuplet/client';
+import { type Claim, Failure, t as m, metaOf, type Space, type Transaction } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { advanceUntil, shareNodes, startHouse } from './house.ts';
 
@@ -179,7 +179,13 @@ for (const how of ['write', 'put', 'one commit'] as const)
     const { space, Payout, payout, all } = await startPayouts(t);
     const again = Payout({ ...payout, cents: 50 });
     await space.put(payout);
-    await (await debited(space)).release();
+    const debit = async (_: unknown, claim: Claim): Promise<void> => {
+      await claim.step('debit', () => 100);
+      await claim.release({ retryInMs: dayMs });
+    };
+    const first = space.worker(all, debit, { onDead: report });
+    await space.read(all, { states: ['delayed'] });
+    await first.close();
     if (how !== 'one commit') await space.cancel(all);
     const submitted =
       how === 'one commit'
@@ -344,6 +350,51 @@ test('a cancel ends both the run of a debounced job and the next one [15.7]', as
     ['ended', 'cancelled', 100, ['debit']],
     ['ended', 'cancelled', 50, []],
   ]);
+});
+
+test('a new job is refused if it would wait for steps that nobody can undo [15.14]', async (t) => {
+  const { space, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  await (await debited(space)).release();
+  const stuck = { message: /would never run/ };
+  const replace = async (tx: Transaction): Promise<void> => {
+    await tx.cancel(all);
+    tx.write(payout);
+  };
+  await t.throwsAsync(space.transact(replace), stuck);
+  t.is(await space.cancel(all), 1);
+  for (const options of [{}, { delayMs: 0 }])
+    await t.throwsAsync(space.put(payout, options), stuck);
+  await space.transact((tx) => {
+    tx.delete('payout', 'ann');
+    tx.write(payout);
+  });
+  t.is((await space.claim(all)).steps.size, 0);
+});
+
+test('a job that sleeps until the date in a field follows that field [15.6]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.define('post', { key: 1, unique: true });
+  const startMs = (await space.write(['start'], { leaseMs: 1 })).leaseEnd?.toMilliseconds() ?? 0;
+  const inMs = (ms: number): Date => new Date(startMs + ms);
+  space.worker(['post', m.string, m.timestamp], async ([, id, at], claim) => {
+    await claim.sleep('due', { until: at.toDate() });
+    return [['ended', id]];
+  });
+  await space.writeMany([
+    ['post', 'earlier', inMs(dayMs)],
+    ['post', 'later', inMs(20_000)],
+    ['post', 'debounced', inMs(20_000)],
+  ]);
+  await space.readMany(['post', m.rest], { states: ['delayed'], min: 3 });
+  await space.update(['post', 'earlier', m.any], { 2: inMs(20_000) });
+  await space.put(['post', 'later', inMs(dayMs)]);
+  await space.put(['post', 'debounced', inMs(dayMs)], { delayMs: 0 });
+  await space.readMany(['post', m.rest], { states: ['delayed'], min: 3 });
+  await node.advance(21_000);
+  t.deepEqual(await space.take(ended), ['ended', 'earlier']);
+  t.is(await space.count(['post', m.rest], { states: ['delayed'] }), 2);
+  t.is(await space.count(ended), 0);
 });
 
 test('a late job without steps does not keep a debounced put from running [5.27]', async (t) => {

@@ -177,7 +177,7 @@ test('the events of a batch share a revision, the last is marked, and no cursor 
 });
 
 test('a position inside a commit continues with the next event, also after a split replacement [8.2, 8.7]', async (t) => {
-  const { client } = await startHouse(t);
+  const { client } = await startHouse(t, { needsOneNode: 'its commit must be in one partition' });
   await client.admin.createSpace('large', { tupleBytesMax: 3_000_000 });
   const space = client.space('large');
   await space.define('job', { key: 1, unique: true });

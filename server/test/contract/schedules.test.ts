@@ -56,6 +56,17 @@ test('another schedule of the same name replaces the old one [11.5]', async (t) 
   t.like(await space.schedules.list(), [{ name: 'it', when: { every: 20_000 }, tuple: ['new'] }]);
 });
 
+test('a schedule that only changes its tuple keeps its next run [11.5]', async (t) => {
+  const { node, space } = await startHouse(t);
+  const first = await space.schedules.set('it', { every: 10_000 }, ['poll', 0]);
+  for (const version of [1, 2]) {
+    await node.advance(4_000);
+    t.deepEqual(await space.schedules.set('it', { every: 10_000 }, ['poll', version]), first);
+  }
+  await node.advance(2_200);
+  t.deepEqual(await space.takeMany(['poll', m.int], { min: 1 }), [['poll', 2]]);
+});
+
 test('a replaced schedule does not run, even if the call that replaced it was cancelled [11.5]', async (t) => {
   const { node, space, bare } = await startHouse(t);
   await space.schedules.set('it', { every: 10_000 }, ['old']);
@@ -183,7 +194,9 @@ test('a run is skipped while the worker of the last one saves its progress [11.4
   await node.advance(15_000);
   t.is(await space.count(['import', m.int], { states: ['ready', 'delayed'] }), 1);
   await node.advance(6_000);
-  t.deepEqual(await space.take(['import', m.int]), ['import', 500]);
+  const retry = await space.claim(['import', m.int]);
+  t.deepEqual(retry.tuple, ['import', 500]);
+  await retry.complete();
   await node.advance(10_200);
   t.deepEqual(await space.take(['import', m.int]), ['import', 0]);
 });

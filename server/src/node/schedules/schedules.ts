@@ -15,6 +15,7 @@ import {
   encodeTemplate,
   encodeTuple,
   errorRow,
+  Kind,
   limits,
   type MatcherSpec,
   manyMax,
@@ -157,7 +158,7 @@ export class Schedules {
 
   /** If a call fails here, the claim times out, and the run is repeated. */
   async #run(space: SpaceRef, schedule: StoredTuple, nowMs: number): Promise<void> {
-    const due = dueOf(schedule.bytes, nowMs);
+    const due = dueOf(schedule.bytes, nowMs, await this.#inheritedMs(space, schedule.bytes));
     const claim = { tuple: schedule.id, revision: schedule.revision };
     const problem = 'problem' in due ? due.problem : await this.#complete(space, claim, due);
     if (problem === undefined) return;
@@ -169,6 +170,21 @@ export class Schedules {
       items: [{ ...claim, outcome }],
       many: false,
     });
+  }
+
+  /**
+   * Semantics 11.5: for a new version, the next run of an older one with the same times. If each change began a new
+   * interval, a schedule that changes often would never run.
+   */
+  async #inheritedMs(space: SpaceRef, bytes: Uint8Array): Promise<number | undefined> {
+    const [, name, , when, , , planned] = decodeTuple(bytes);
+    if (planned !== null || typeof name !== 'string' || typeof when !== 'number') return undefined;
+    const started: MatcherSpec = { kind: 'formal', formal: Kind.TIMESTAMP };
+    const matchers = [actual(tag), actual(name), any, actual(when), any, any, started];
+    const query = { template: encodeTemplate([{ matchers }]), max: 1, min: 1, waitMs: 0 };
+    const answer = await this.#call({ kind: 'read', space, ...query, states: live });
+    const [older] = answer.kind === 'found' ? answer.tuples : [];
+    return older && (decodeTuple(older.bytes).at(-1) as Timestamp).toMilliseconds();
   }
 
   /** Returns why no repetition of this run could succeed, if that is so. */
@@ -234,14 +250,20 @@ interface Due {
  * Decodes a schedule and finds its next run. Any client can write one, so everything in it can be wrong.
  * `nowMs` is the partition's clock.
  */
-function dueOf(bytes: Uint8Array, nowMs: number): Due | { readonly problem: string } {
+function dueOf(
+  bytes: Uint8Array,
+  nowMs: number,
+  inheritedMs: number | undefined,
+): Due | { readonly problem: string } {
   try {
     const { name, version, when, timeZone, tuple, planned } = scheduleOf(bytes);
     const isCron = typeof when === 'string';
     const isStarted = planned instanceof Timestamp;
     const isEarly = isStarted && isCron && planned.toMilliseconds() > nowMs;
     const plannedMs = isStarted ? Math.min(Math.floor(planned.toMilliseconds()), nowMs) : nowMs;
-    const nextMs = nextRunMs(when, timeZone, plannedMs, nowMs);
+    const ownMs = nextRunMs(when, timeZone, plannedMs, nowMs);
+    const nextMs =
+      inheritedMs !== undefined && inheritedMs > nowMs ? Math.min(inheritedMs, ownMs) : ownMs;
     const next = [tag, name, version, when, timeZone, tuple, Timestamp.fromMilliseconds(nextMs)];
     const notNull: MatcherSpec = { kind: 'negation', matcher: actual(null) };
     return {

@@ -19,7 +19,7 @@ import { encodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import { packRecord } from '../../node/storage/file-store.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '21 47f275272204fa38';
+const pinned = '21 2ead189243bbb6c3';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {

@@ -205,7 +205,7 @@ function readsInSeveralParts({ message: { change } }: SentChange): boolean {
 }
 
 function stillBusy(tuple: TupleId): RequestRejection {
-  const message = `tuple ${tuple} is still claimed, handed over or ending after ${busyMsMax} ms, so nothing has changed: try again later. A handler changes its own job with claim.complete or claim.transact. A cancelled tuple stays until a worker sees it, or until you delete it`;
+  const message = `tuple ${tuple} is still claimed, handed over or ending after ${busyMsMax} ms; a cancelled tuple stays until a worker sees it, or until you delete it`;
   return { reason: 'TUPLE_BUSY', message };
 }
 

@@ -137,6 +137,11 @@ export function isLeaving(state: GridParts, row: Row): boolean {
   return !isCancellable(currentJob(state, row)) && state.tuples.rows.state(row) !== 'dead';
 }
 
+/** Rejects a tuple, because the job with its key would keep it from running. */
+export function keyStuck({ defined }: UniqueKey, tuple: Uint8Array): StoredRejection {
+  return rejected('key-stuck', ...tagAndKeyTexts(defined, tuple));
+}
+
 /** Rejects a tuple, because an earlier one of its call has its key. */
 export function repeatsKey({ defined }: UniqueKey, tuple: Uint8Array): StoredRejection {
   return rejected('batch-repeats-key', ...tagAndKeyTexts(defined, tuple));

@@ -1,4 +1,5 @@
 /** Makes the changes that a transaction has planned. Nothing here can fail. */
+import { equalBytes } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { AttemptId, Effect, NewTuple } from '../../../schema/gen/log.ts';
@@ -16,6 +17,7 @@ import {
   finishClaim,
   interruptJob,
   keepOrigin,
+  reconsiderSleep,
   reconsiderWait,
   startOver,
   takeTuple,
@@ -101,6 +103,9 @@ function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple):
     leaseEndMs: keepsLease ? rows.leaseEndMs(row) : endOf(timestampMs, contents.leaseMs),
   });
   const dueMs = timestampMs + (contents.delayMs ?? 0);
+  const { bytes } = contents;
+  if (!equalBytes(old.bytes, 0, old.bytes.length, bytes, 0, bytes.length))
+    reconsiderSleep(state, row);
   const { restart } = state.jobs.of(row);
   if (completes && restart && kind !== 'debounce') beginNextRun(state, row, restart);
   else if (completes || (kind === 'rewrite' && !rows.isClaimed(row))) startOver(state, row, dueMs);

@@ -591,6 +591,15 @@ export function reconsiderWait(state: JobParts, row: Row): void {
   if (wait.name === '') wakeJob(state, row);
 }
 
+/** Semantics 15.6: call it when a job has new fields. Its handler may have computed the date of its sleep from them. */
+export function reconsiderSleep(state: JobParts, row: Row): void {
+  const { wait, steps } = state.jobs.of(row);
+  if (wait?.untilMs === undefined || state.tuples.rows.state(row) !== 'delayed') return;
+  change(state, row, { steps: steps.filter(({ name }) => name !== wait.name) });
+  endWait(state, row);
+  state.tuples.setState(row, 'ready', state.timestampMs);
+}
+
 /** Semantics 7.14. Skips a job that a prepared transaction has locked, so that job keeps its old order. */
 export function reorderWaits(state: JobParts, jobs: readonly TupleId[]): void {
   for (const job of jobs) {

@@ -38,6 +38,7 @@ import {
   isLeaving,
   keyExists,
   keyOfTuple,
+  keyStuck,
   recordText,
   repeatsKey,
   sharesKey,
@@ -45,6 +46,7 @@ import {
   withOldFields,
 } from '../grid/key-checks.ts';
 import { updated } from '../grid/update.ts';
+import { hasSteps } from '../jobs/job.ts';
 import {
   canBeTaken,
   claimExists,
@@ -182,6 +184,7 @@ export class Plan {
         : veto(repeatsKey(key, tuple.bytes));
     const { jobs, tuples } = this.#state;
     const isReplaced = jobs.of(draft.row).restart !== undefined;
+    if (this.#isStuck(draft)) return veto(keyStuck(key, tuple.bytes));
     // A job has room for only one next run.
     if (draft.cancels !== undefined && exists(draft) && draft.kind !== 'debounce')
       return isReplaced
@@ -231,6 +234,8 @@ export class Plan {
   #put(key: UniqueKey, put: PutAction, position: number): Obstacle | undefined {
     const draft = this.#draftWithKey(key, position);
     if (!('row' in draft)) return draft;
+    if (put.tuple.schedule === undefined && this.#isStuck(draft))
+      return veto(keyStuck(key, put.tuple.bytes));
     if (put.restarts) {
       draft.delayMsMax = put.delayMsMax;
       return this.#replace(key, draft, 'debounce', put.tuple);
@@ -245,6 +250,14 @@ export class Plan {
     if (put.removesLease) draft.removesLease = true;
     const obstacle = this.#claimedByOther(draft) ?? this.#leaving(draft);
     return obstacle ?? this.#replace(key, draft, 'put', tuple);
+  }
+
+  /** Semantics 15.14: whether a job is ending, and will be dead because no worker can undo its steps. */
+  #isStuck({ row, kind, completes, step, cancels }: Draft): boolean {
+    const isReplaced = strength[kind] > strength.debounce;
+    if (row === noRow || isReplaced || completes || step || this.#isForRead) return false;
+    const job = currentJob(this.#state, row);
+    return (job.ending ?? cancels) !== undefined && hasSteps(job) && job.rules.canEnd !== true;
   }
 
   /** Semantics 15.7: whether a run puts its own record, and has not seen a debounced put that is newer. */

@@ -48,7 +48,8 @@ public abstract sealed class Grid extends Reads permits Space {
    * with the old tuple.
    */
   public void put(Record tuple) {
-    commit(Transaction.putting(tuple));
+    var written = commit(Transaction.putting(tuple)).getWritten();
+    if (Write.of(tuple).delay() != null) Scopes.checkNotOwnJob(written.getTupleId());
   }
 
   /**

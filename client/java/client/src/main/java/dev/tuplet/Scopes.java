@@ -24,11 +24,11 @@ final class Scopes {
   /** In a transaction, a call of its space would be repeated with each run, and not protected. */
   static void checkSpaceCall(Space space) {
     for (var open : TRANSACTIONS.get()) {
-      if (!open.name().equals(space.name()) || !open.sender.hasServersOf(space.sender)) continue;
       var text = "the space was called inside a transaction, but the call is not a part of it";
       var fix = "Use `tx`, or move the call out of the function.";
-      if (open.sender == space.sender) throw TupletException.invalid(text, fix);
-      // Tests provoke a conflict with a second client.
+      if (open.sender == space.sender && open.name().equals(space.name()))
+        throw TupletException.invalid(text, fix);
+      // A repeated read of another space does no harm, and tests provoke a conflict this way.
       warnOnce(text + ". " + fix);
     }
     if (HANDLER.get() != null) HANDLER.get().checkNotSuspended();
@@ -40,6 +40,14 @@ final class Scopes {
     throw TupletException.invalid(
         "a claim was called inside a transaction, but the call is not a part of it",
         "Call it before or after the transaction.");
+  }
+
+  /** Warns if a handler has put the tuple with this id, and that is its own job. */
+  static void checkNotOwnJob(long id) {
+    if (HANDLER.get() == null || HANDLER.get().claim.id() != id) return;
+    warnOnce(
+        "a handler has started its own job over with space.put, which also undoes a cancel;"
+            + " call tx.put in claim.complete instead");
   }
 
   /** Logs a warning that would otherwise repeat for each job. */

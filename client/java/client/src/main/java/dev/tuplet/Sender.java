@@ -5,7 +5,6 @@ import dev.tuplet.v1.Call;
 import dev.tuplet.v1.Reply;
 import java.time.Duration;
 import java.util.ArrayList;
-import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
@@ -91,10 +90,6 @@ final class Sender {
     thread.setRemoveOnCancelPolicy(true);
     thread.setKeepAliveTime(5, TimeUnit.SECONDS);
     thread.allowCoreThreadTimeOut(true);
-  }
-
-  boolean hasServersOf(Sender other) {
-    return !Collections.disjoint(addresses, other.addresses);
   }
 
   static ThreadFactory daemons(String name) {

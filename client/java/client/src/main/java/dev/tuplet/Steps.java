@@ -36,7 +36,7 @@ final class Steps {
   /** Once it is set, the job is released, even if its handler catches the error. */
   volatile Postponed postponed;
 
-  private final Claim<?> claim;
+  final Claim<?> claim;
   private final Set<String> begun = ConcurrentHashMap.newKeySet();
   private final Map<String, Throwable> failed = new ConcurrentHashMap<>();
 
