@@ -112,6 +112,18 @@ const situations: readonly Situation[] = [
     },
   },
   {
+    title: 'waiters keep their places when a pool in several partitions splits further',
+    house: { needsOneNode: 'it chooses its own splits' },
+    except: ['a record is in one partition'],
+    async run(t, market) {
+      await market.splitPool();
+      await market.joinAll(['first', 'second']);
+      await market.join('call', { way: rivalsOf(market.way).call });
+      await market.splitPool();
+      await servesInOrder(t, market, 'first', 'second', 'call');
+    },
+  },
+  {
     title: 'waiters keep their places through a failover',
     except: ['a single node has no failover'],
     async run(t, market) {

@@ -178,7 +178,11 @@ function runRead({ maker, number, space }: Making, steps: Calls): Call {
 }
 
 function ownTransaction({ maker, number, space }: Making, waitMs = 0): OwnTransaction {
-  return new OwnTransaction(maker.ports, number, space, waitMs);
+  const present = (): RoutedSpace => {
+    const now = maker.spaces.resolve({ name: space.record.name });
+    return isFailure(now) || now.id !== space.id ? space : now;
+  };
+  return new OwnTransaction(maker.ports, number, present, waitMs);
 }
 
 function get(making: Making, request: GetRequest): Call | Failure {

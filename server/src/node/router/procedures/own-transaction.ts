@@ -21,14 +21,14 @@ export class OwnTransaction {
   place: Place | undefined;
   readonly #ports: CallPorts;
   readonly #call: CallId;
-  readonly #routed: RoutedSpace;
+  readonly #routed: () => RoutedSpace;
   readonly #age: number;
   readonly #waitEndMs: number;
   #conflicts = 0;
 
-  /** `waitMs`: that of the call. */
-  constructor(ports: CallPorts, call: CallId, space: RoutedSpace, waitMs = 0) {
-    this.space = { name: space.record.name };
+  /** `space` returns the space with its present partitions. `waitMs`: that of the call. */
+  constructor(ports: CallPorts, call: CallId, space: () => RoutedSpace, waitMs = 0) {
+    this.space = { name: space().record.name };
     this.#ports = ports;
     this.#call = call;
     this.#routed = space;
@@ -69,12 +69,12 @@ export class OwnTransaction {
 
   /** Gives up its place, if it has one. */
   leave(): void {
-    if (this.place !== undefined) leave(this.#ports, this.#call, this.#routed, this.place);
+    if (this.place !== undefined) leave(this.#ports, this.#call, this.#routed(), this.place);
   }
 
   /** Ends reads that are no longer needed. */
   forget(reads: readonly ReadId[]): void {
-    endReads(this.#ports, this.#call, this.#routed.id, reads);
+    endReads(this.#ports, this.#call, this.#routed().id, reads);
   }
 }
 
