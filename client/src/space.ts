@@ -787,7 +787,8 @@ export class Space {
    * is removed. To remove tuples at once, use `delete`.
    *
    * With a template, the call also reaches the matches that running jobs write meanwhile, and the default of `timeoutMs`
-   * is 5 minutes. It is not atomic: if it fails, repeat it. To cancel atomically, use `Transaction.cancel`.
+   * is 5 minutes. It is not atomic: if it fails, repeat it, and after a failover its number can be too low. To decide
+   * by that number, use `Transaction.cancel`.
    */
   cancel(target: Template | TupleReference, options?: CancelOptions): Promise<number> {
     return this.#calls.run(methods.cancel, options, cancelChecks, () =>

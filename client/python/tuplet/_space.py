@@ -275,7 +275,8 @@ class Space(Grid):
         worker has run `on_dead` for it. If the worker has none, a job with steps is dead, and any
         other one is removed. To remove tuples at once, use `delete`.
 
-        The call is not atomic: after an error, call it again. To cancel atomically, use `tx.cancel`.
+        The call is not atomic: after an error, call it again, and after a failover its number can
+        be too low. To decide by that number, use `tx.cancel`.
         """
         return await self.jobs._end("cancel", template, reason, states)
 

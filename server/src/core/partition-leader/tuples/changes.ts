@@ -205,7 +205,7 @@ function readsInSeveralParts({ message: { change } }: SentChange): boolean {
 }
 
 function stillBusy(tuple: TupleId): RequestRejection {
-  const message = `tuple ${tuple} is still claimed, handed over or ending after ${busyMsMax} ms; a cancelled tuple stays until a worker sees it, or until you delete it`;
+  const message = `tuple ${tuple} is still claimed, handed over or ending after ${busyMsMax} ms; a crashed worker keeps its claims until its session expires, and a cancelled tuple stays until a worker sees it, or until you delete it`;
   return { reason: 'TUPLE_BUSY', message };
 }
 

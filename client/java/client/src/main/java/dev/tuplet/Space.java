@@ -219,7 +219,8 @@ public final class Space extends Grid {
    * the space until a worker has run {@code onDead} for it. If the worker has no {@code onDead}, a
    * job with steps is dead, and any other one is removed.
    *
-   * <p>The call is not atomic: if it fails, repeat it, or use {@link Transaction#cancel}.
+   * <p>The call is not atomic: if it fails, repeat it, and after a failover its number can be too
+   * low. To decide by that number, use {@link Transaction#cancel}.
    */
   public long cancel(Template<?> template, String reason, State... states) {
     var request = ChangeJobsRequest.newBuilder().addAllStates(encode(states));
