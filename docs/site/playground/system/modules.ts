@@ -61,7 +61,7 @@ const types = {
 
 /**
  * Browsers cannot follow async calls. So `worker.close()` assumes that the newest handler calls it, and a
- * transaction, whose store has `calls`, notices calls of its space only until its first `await`.
+ * transaction, whose store has `target`, notices calls of its space only until its first `await`.
  */
 class AsyncLocalStorage {
   #last: unknown;
@@ -71,7 +71,7 @@ class AsyncLocalStorage {
     try {
       return run();
     } finally {
-      if ('calls' in store) this.#last = undefined;
+      if ('target' in store) this.#last = undefined;
     }
   }
 
