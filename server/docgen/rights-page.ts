@@ -14,7 +14,7 @@ Without the right, a call fails with PERMISSION_DENIED and changes nothing. This
 `;
 
 const notes = `
-- \`Commit\` needs \`write\` for \`write\`, both \`write\` and \`take\` for \`put\` and \`increment\`, and \`take\` for all other changes. Its checks need \`read\` or \`take\`.
+- \`Commit\` needs \`write\` for \`write\`, both \`write\` and \`take\` for \`put\`, \`update\` and \`increment\`, and \`take\` for all other changes. Its checks need \`read\` or \`take\`.
 - \`Read\` with \`for_take\` needs \`take\` instead of \`read\`.
 - \`Define\` also needs \`write\` and \`take\` if it changes a definition.
 - \`Notify\` also needs \`read\` if it begins with all tuples or sets \`sync\`. If it only lists tuples, it needs \`read\` alone.

@@ -86,7 +86,7 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   'cancels-own': [
     'REQUEST_INVALID',
     () =>
-      'a transaction cannot cancel a job that it writes, or put one that it cancels; to change its fields, use update, and to replace it with a new job, cancel it and then write',
+      'a transaction cannot cancel a job that it writes, or put or take one that it cancels; to change its fields, use update, and to replace it with a new job, cancel it and then write',
   ],
   'kept-ambiguous': [
     'FIELD_MISMATCH',

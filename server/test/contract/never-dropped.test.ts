@@ -418,6 +418,87 @@ test('a worker does not complete the unfinished run of another one [15.7]', asyn
   t.regex(dead?.job?.reasons[0] ?? '', /passed the job to another worker/);
 });
 
+test('a claim does not get the unfinished run of another template [15.7]', async (t) => {
+  const { space, Payout, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  await (await debited(space)).release();
+  await space.put(Payout({ ...payout, note: 'by cheque' }), { delayMs: 0 });
+  t.deepEqual(await space.claimMany(Payout.where({ note: 'by cheque' })), []);
+  await space.update(Payout.where({ user: 'ann' }), { note: null });
+  t.is(await space.jobs.redrive(all), 1);
+  t.true((await space.claim(all)).steps.has('debit'));
+});
+
+test('a run that updates its own record does not overwrite a newer put [15.7]', async (t) => {
+  const { space, Payout, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  const claim = await debited(space);
+  await space.put(Payout({ ...payout, note: 'new' }), { delayMs: 0 });
+  await claim.complete((tx) => tx.update(Payout.where({ user: 'ann' }), { note: 'paid' }));
+  t.like((await space.claim(all)).tuple, { note: 'new' });
+});
+
+test('an update does not wake a debounced run that sleeps until a date [15.6, 15.7]', async (t) => {
+  const { space, Payout, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  const until = new Date('2100-01-01');
+  const worker = space.worker(all, (_, claim) => claim.sleep('due', { until }));
+  await space.read(all, { states: ['delayed'] });
+  await worker.close();
+  await space.put(payout, { delayMs: 0 });
+  await space.update(Payout.where({ user: 'ann' }), { note: 'new' });
+  t.is(await space.takeIfExists(all), undefined);
+});
+
+test('a transaction cannot take a job that it has cancelled [15.12]', async (t) => {
+  const { space, payout, all } = await startPayouts(t);
+  await space.put(payout);
+  const both = space.transact(async (tx) => [await tx.cancel(all), await tx.takeIfExists(all)]);
+  await t.throwsAsync(both, { message: /take one that it cancels/ });
+});
+
+test('a transaction finds a tuple behind thousands of jobs with steps [5.22]', async (t) => {
+  const { space } = await startHouse(t, {
+    needsOneNode: 'the limit of a search is for one partition',
+  });
+  const any = ['job', m.int] as const;
+  for (let batch = 0; batch < 5; batch += 1)
+    await space.writeMany(Array.from({ length: 1_000 }, () => ['job', 0]));
+  const claims: Claim[] = [];
+  while (claims.length < 5_000) claims.push(...(await space.claimMany(any)));
+  await Promise.all(
+    claims.map((claim) => claim.step('hold', () => {}).then(() => claim.release())),
+  );
+  await space.write(['job', 1]);
+  t.deepEqual(await space.transact((tx) => tx.takeIfExists(any, { orderBy: 1 })), ['job', 1]);
+});
+
+for (const how of ['take', 'transaction'] as const)
+  test(`a ${how} needs few log entries to pass thousands of cancelled jobs [5.27]`, async (t) => {
+    const { space } = await startHouse(t, { needsOneNode: 'it counts the entries of one log' });
+    const any = ['job', m.int] as const;
+    for (let batch = 0; batch < 3; batch += 1)
+      await space.writeMany(Array.from({ length: 1_000 }, () => ['job', 0]));
+    await space.cancel(any);
+    const before = await space.write(['job', 1]);
+    const taken = how === 'take' ? space.take(any) : space.transact((tx) => tx.take(any));
+    t.deepEqual(await taken, ['job', 1]);
+    const after = await space.write(['job', 2]);
+    t.true(after.revision - before.revision < 30, `${after.revision - before.revision} entries`);
+  });
+
+test('a transaction can update many tuples with large values [3.12, 10.15]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.define('page', { key: 1, unique: true });
+  const ids = Array.from({ length: 200 }, (_, id) => id);
+  await space.writeMany(ids.map((id) => ['page', id, '']));
+  const text = 'x'.repeat(1_000);
+  await space.transact((tx) => {
+    for (const id of ids) tx.update(['page', id, ''], { 2: text });
+  });
+  t.is(await space.count(['page', m.int, text]), ids.length);
+});
+
 test('the history has a debounced run with the tuple that it began with [13.2, 15.7]', async (t) => {
   const { client } = await startHouse(t);
   await client.admin.createSpace('kept', { keepDone: '1h' });

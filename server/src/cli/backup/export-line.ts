@@ -165,7 +165,10 @@ export function withEffect(line: string, job: SnapshotJob | undefined, effect: E
   const isDebounced = kind === 'debounce' && !startsOver;
   if (isDebounced && !steps.some(({ name }) => name === inputStep))
     steps.push({ name: inputStep, tuples: [old.tuple] });
-  const keepsLease = (kind === 'increment' || kind === 'put') && contents?.leaseMs === undefined;
+  const keepsLease =
+    (kind === 'increment' || kind === 'put') &&
+    contents?.leaseMs === undefined &&
+    !effect.removesLease;
   return lineOf({
     ...old,
     ...(startsOver && fresh),

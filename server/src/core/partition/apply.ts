@@ -47,6 +47,7 @@ import {
   handTuple,
   keepOrigin,
   loseClaim,
+  refuseMisfit,
   reorderWaits,
   returnTuples,
   waitAgain,
@@ -270,7 +271,9 @@ function applyHand(state: PartitionParts, command: HandCommand): Outcome {
     rows.push(row);
   }
   if (rows.some((row) => state.intents.protectorOf(row))) return { kind: 'miss' };
-  if (!admitsTake(state, rows, command.claim)) return { kind: 'miss' };
+  const misfit = rows.find((row) => state.tuples.idOf(row) === command.misfit);
+  if (misfit !== undefined) refuseMisfit(state, misfit);
+  if (misfit !== undefined || !admitsTake(state, rows, command.claim)) return { kind: 'miss' };
   const result = handOver(state, operation, rows, command.claim);
   return { kind: 'result', result };
 }

@@ -16,10 +16,10 @@ import type {
   PartChange,
   SettledClaim,
   Step,
+  UpdateAction,
 } from '../../schema/gen/log.ts';
 import type { GridParts } from './grid/definitions.ts';
 import { encodeKey } from './grid/key-checks.ts';
-import { bytesOfUpdate } from './grid/update.ts';
 import { jobsWork, jobWork } from './jobs/job-work.ts';
 import { bytesOfWait, isStepCheck, stepOfWait } from './jobs/steps.ts';
 import { templateOf } from './jobs/wait-table.ts';
@@ -106,16 +106,29 @@ export function partWork(
 ): number {
   // An increment or an update copies a tuple, which can be as large as earlier changes have made it.
   let largest = 0;
+  let grown = 0;
+  const fieldSizes: number[] = [];
   const changed = sum(state, changes, (change) => {
     const { action } = change;
     if ('tuple' in action) largest = Math.max(largest, action.tuple.bytes.length);
-    if (action.kind === 'update') largest += bytesOfUpdate(action);
-    return changeWork(state, space, change) + ('template' in action ? largest : 0);
+    if (action.kind === 'update') grown += growthOf(fieldSizes, action);
+    return changeWork(state, space, change) + ('template' in action ? largest + grown : 0);
   });
   if (checks === undefined) return changed;
   return (
     changed + checksWork(checks) + sum(state, checks.absent, (key) => keyWork(state, space, key))
   );
+}
+
+/** How many bytes an update adds to the largest value of each field so far. Stores the new sizes. */
+function growthOf(sizes: number[], { fields }: UpdateAction): number {
+  let growth = 0;
+  for (const { field, value } of fields) {
+    const size = sizes[field] ?? 0;
+    growth += Math.max(0, value.length - size);
+    sizes[field] = Math.max(size, value.length);
+  }
+  return growth;
 }
 
 /** The work of checking what a transaction has read, without the size of its keys. */

@@ -121,12 +121,6 @@ export class Settlements {
     }
   }
 
-  /** Fails a job for good, without sending it to the worker. */
-  refuse(unassigned: TakenClaim, reason: string): void {
-    const report = ownReport(unassigned, { kind: 'fail', reason, retryMs: 0, isFinal: true });
-    this.#add({ report, job: undefined, unassigned });
-  }
-
   /** Extends the claims of jobs that have waited for room. A timeout would count as a crash. */
   pauseTimeouts(passedMs: number): void {
     const { nowMs } = this.#context;

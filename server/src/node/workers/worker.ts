@@ -1,8 +1,6 @@
 /** The node's side of a worker's stream: checks that the worker is alive, gives it jobs, and ends the stream. */
-import { FieldOffsets, matchTuple } from '@tuplet/proto';
 import { groupBy } from '../../base/group-by.ts';
 import type { PartitionId, SessionId } from '../../base/ids.ts';
-import { jobReasons } from '../../core/partition/jobs/reasons.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import type { Failure } from '../router/failure.ts';
 import { AssignedJobs } from './assigned-jobs.ts';
@@ -13,8 +11,6 @@ import { Settlements } from './settlements.ts';
 import { watchForStrandedJobs } from './stranded-jobs.ts';
 import { WorkerContext, type WorkerPorts } from './worker-context.ts';
 import { WorkerSessions } from './worker-sessions.ts';
-
-const offsets = new FieldOffsets();
 
 /** A worker that misses two pings still has half of its lease to reach another node. */
 const pingsPerLease = 4;
@@ -197,8 +193,7 @@ export class Worker {
     if (this.#sessions.count === 0) ports.end(this.#state === 'leaving' ? shuttingDown : undefined);
   }
 
-  #assign(claimed: readonly ClaimedJob[]): void {
-    const jobs = claimed.filter((job) => !this.#refuses(job));
+  #assign(jobs: readonly ClaimedJob[]): void {
     const batchId = jobs.length > 1 ? ++this.#batchId : 0;
     const assignments = jobs.map(({ tuple, revision, session, sequence, stored }) => {
       const assignment = { tuple, revision, session, sequence, batchSize: jobs.length, batchId };
@@ -208,21 +203,6 @@ export class Worker {
     });
     this.#jobs.add(assignments, this.#ping + 1);
     if (this.#unconfirmedBytes >= unconfirmedBytesMax) this.#sendPing();
-  }
-
-  /**
-   * Semantics 15.7: templates match the fields of a debounced put, but its unfinished run has the old ones. If these belong
-   * to another worker, this one would complete the run without doing or undoing its steps.
-   */
-  #refuses(job: ClaimedJob): boolean {
-    const { bytes, job: details } = job.stored;
-    const template =
-      details && (details.steps.length > 0 || details.endingReason)
-        ? this.#context.target()?.template
-        : undefined;
-    if (template === undefined || matchTuple(template, bytes, offsets.scan(bytes))) return false;
-    this.#settlements.refuse(job, jobReasons.otherWorker);
-    return true;
   }
 
   /** The sessions then close, which returns the jobs. */

@@ -27,9 +27,6 @@ import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { describeRejection, type RequestRejection, rejected } from '../../../schema/rejections.ts';
 import { holdsBack } from '../../partition/grid/definition.ts';
 import { contentBytes, described } from '../../partition/jobs/described.ts';
-import { canBeTaken } from '../../partition/jobs/job-life.ts';
-import { jobsWork } from '../../partition/jobs/job-work.ts';
-import { batches } from '../../partition/store/batches.ts';
 import { comparePositions, noKey, sortKey } from '../../partition/store/order.ts';
 import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Draft, exists, type Plan } from '../../partition/transactions/plan.ts';
@@ -39,6 +36,7 @@ import { awaitIntents, queuesOfSpace } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
 import { type OpenRead, type ReadSet, useOf } from '../context/open-reads.ts';
+import { endingJobs } from '../jobs/ending-jobs.ts';
 import { countAnswerRow, rowBytes } from '../search/comparison-budget.ts';
 import { everything } from '../search/conditions.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
@@ -436,18 +434,16 @@ export class TransactionReads {
       return;
     }
     const search = new TakeSearch(this.#context, query, {
-      filter: isUnchanged,
+      filter: (row) => isUnchanged(row) && !finder.isLeftToWorkers(row, query),
       choose: (known) => choose(finder.knowing(known)),
     });
-    const isInTheWay = (row: Row): boolean =>
-      !finder.isReserved(row, query) && !finder.isUnlocked(row);
     const done = (): void => {
       const { choice } = search;
       const rows = order ? search.rows.filter((row) => !queues.isHeldBack(row)) : [];
       const last = rows.findIndex((row) => state.tuples.idOf(row) === choice.free.at(-1));
       // A take with an order must not skip a locked tuple, because the call that has it may give it back.
       const locked = this.#withOwnReservation(call, () =>
-        rows.slice(0, Math.max(max, last)).find(isInTheWay),
+        rows.slice(0, Math.max(max, last)).find((row) => !finder.isUnlocked(row)),
       );
       if (locked === undefined) this.#choose(call, query, plan, choice);
       else this.#awaitTuple(call, state.tuples.idOf(locked));
@@ -485,7 +481,7 @@ export class TransactionReads {
   #choose(call: PendingRead, query: Query, plan: Plan, { free, more }: Choice): void {
     const { state } = this.#context;
     const { space, template, max } = query;
-    if (this.#buries(call, free)) return;
+    if (this.#buries(call, query, free)) return;
     const waiting = this.#awaitingTurn(space, plan);
     const own = changedMatches(plan, template).filter((draft) => this.#isReady(draft));
     const runnable = own.filter((draft) => !waiting.has(draft));
@@ -523,12 +519,10 @@ export class TransactionReads {
   }
 
   /** Semantics 5.27: a commit cannot take an ending job. So the take ends it, and looks again. */
-  #buries(call: PendingRead, found: readonly TupleId[]): boolean {
-    const { state, limits } = this.#context;
+  #buries(call: PendingRead, query: Query, found: readonly TupleId[]): boolean {
     // A hand-over does that itself.
-    if (call.transaction.handsOver || state.jobs.count === 0) return false;
-    const ending = found.filter((id) => !canBeTaken(state, state.tuples.rowOf(id)));
-    const [tuples] = batches(limits, ending, (id) => jobsWork(state, [id]));
+    if (call.transaction.handsOver) return false;
+    const tuples = endingJobs(this.#context, query, found);
     if (tuples !== undefined)
       this.#context.propose({ kind: 'bury', tuples }, () => this.#plan(call));
     return tuples !== undefined;

@@ -154,7 +154,7 @@ export class Finder {
   }
 
   /** Whether a take must leave a job to other workers: see `isLeftToWorkers`. */
-  isReserved(row: Row, { claim }: Query): boolean {
+  isLeftToWorkers(row: Row, { claim }: Query): boolean {
     const job = this.#context.state.jobs.get(row);
     return job !== undefined && isLeftToWorkers(job, claim);
   }
@@ -232,7 +232,7 @@ export class Finder {
     const passes = (row: Row): boolean => {
       if (filter?.(row) === false || betterRows?.has(row)) return false;
       if (!this.isUnlocked(row, timestampMs)) locked.push(row);
-      else if (this.isReserved(row, query) || this.isPromised(row)) return false;
+      else if (this.isLeftToWorkers(row, query) || this.isPromised(row)) return false;
       else if (this.#taker.isLastSearch || queues.admits(row)) return true;
       else hasHeldBack = true;
       return false;

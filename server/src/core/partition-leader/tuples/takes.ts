@@ -39,6 +39,7 @@ import { minTooLarge, rejectionOfMemory, rejectionOfTake } from '../context/admi
 import { awaitIntents, queuesOfSpace } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Settle } from '../context/ports.ts';
+import { endingJobs, isMisfit } from '../jobs/ending-jobs.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
 import { isBefore } from '../search/ranked-list.ts';
 import type { Service, Verdict, Waiter } from '../wait-queue/lane.ts';
@@ -80,6 +81,7 @@ export class Takes implements Service<WaitingTake> {
   readonly #all = new WaitingTakes();
   #openOffers = 0;
   #offerCount = 0;
+  #isBurying = false;
   /**
    * W3: moving average of the time from an offer to its acceptance. Offers must outlast it, or an overloaded node would
    * do nothing but offer the same tuple to one take after another.
@@ -473,7 +475,7 @@ export class Takes implements Service<WaitingTake> {
     const openings = queues.openingsFor(query.space, query.template);
     this.#enter(waiter, 'paused');
     const search = new TakeSearch(this.#context, query, {
-      filter: (row) => !this.#finder.isReserved(row, query),
+      filter: (row) => !this.#finder.isLeftToWorkers(row, query),
       choose: (known) => this.#finderFor(waiter).knowing(known).free(query),
     });
     waiter.search = search;
@@ -529,11 +531,24 @@ export class Takes implements Service<WaitingTake> {
   #hand(waiter: WaitingTake, tuples: readonly TupleId[]): void {
     const { operation, query } = waiter;
     this.#enter(waiter, 'logged', tuples);
-    const command: Command = { kind: 'hand', operation, tuples, claim: query.claim };
+    if (query.claim?.canEnd !== true) this.#bury(query, tuples);
+    const misfit = tuples.find((id) => isMisfit(this.#context, query, id));
+    const command: Command = { kind: 'hand', operation, tuples, claim: query.claim, misfit };
     this.#context.propose(command, (outcome) => {
       if (outcome.kind === 'result' || outcome.kind === 'stop') this.#end(waiter, outcome);
       else if (waiter.isDirect) this.#searchAgain(waiter);
       else this.#miss(waiter);
+    });
+  }
+
+  /** A hand-over ends only the jobs that it names, so this ends those behind them. */
+  #bury(query: Query, found: readonly TupleId[]): void {
+    if (this.#isBurying) return;
+    const tuples = endingJobs(this.#context, query, found)?.filter((id) => !found.includes(id));
+    if (!tuples?.length) return;
+    this.#isBurying = true;
+    this.#context.propose({ kind: 'bury', tuples }, () => {
+      this.#isBurying = false;
     });
   }
 

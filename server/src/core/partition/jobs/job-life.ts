@@ -165,7 +165,12 @@ export function canBeTaken(state: JobParts, row: Row): boolean {
   return Math.min(deadlineOf(state, row), tuples.rows.leaseEndMs(row)) > timestampMs;
 }
 
-/** Semantics 5.27: a transaction has found these jobs, and they end as if a plain take had. */
+/** Semantics 15.7: no worker matches both the record and its unfinished run, so not even `onDead` can end that. */
+export function refuseMisfit(state: JobParts, row: Row): void {
+  failJob(state, row, { reason: jobReasons.otherWorker, isFinal: true, skipsOnDead: true });
+}
+
+/** Semantics 5.27: ends these jobs as if a plain take had found them. */
 export function buryJobs(state: JobParts, ids: readonly TupleId[]): void {
   const { tuples, intents, timestampMs } = state;
   const rows = ids
@@ -302,13 +307,15 @@ type FailedAttempt = Pick<FailClaim, 'reason'> &
   Partial<FailClaim> & {
     /** Whether the worker has lost the claim, instead of reporting an error. */
     readonly isCrash?: boolean;
+    /** With `isFinal`: the job is dead even if its worker has `onDead`. */
+    readonly skipsOnDead?: boolean;
   };
 
 /** Like `releaseJob`, but counts a failure. After too many, the job is ending or dead. */
 export function failJob(
   state: JobParts,
   row: Row,
-  { reason, retryMs = 0, isFinal = false, isCrash = false }: FailedAttempt,
+  { reason, retryMs = 0, isFinal = false, isCrash = false, skipsOnDead = false }: FailedAttempt,
 ): void {
   if (!returns(state, row)) return;
   const { rows } = state.tuples;
@@ -328,7 +335,7 @@ export function failJob(
   endWait(state, row);
   endClaim(state, row);
   const isOver = isFinal || isExhausted(job, isCrash, crashes, rows.failures(row));
-  if (isOver && (job.rules.canEnd !== true || job.ending?.hasBegun)) {
+  if (isOver && (skipsOnDead || job.rules.canEnd !== true || job.ending?.hasBegun)) {
     // A late request by its last worker must not revive the tuple.
     rows.setRevision(row, state.revision);
     makeDead(state, row, reason);
@@ -595,6 +602,8 @@ export function reconsiderWait(state: JobParts, row: Row): void {
 export function reconsiderSleep(state: JobParts, row: Row): void {
   const { wait, steps } = state.jobs.of(row);
   if (wait?.untilMs === undefined || state.tuples.rows.state(row) !== 'delayed') return;
+  // A debounced run keeps its old fields.
+  if (steps.some(({ name }) => name === inputStep)) return;
   change(state, row, { steps: steps.filter(({ name }) => name !== wait.name) });
   endWait(state, row);
   state.tuples.setState(row, 'ready', state.timestampMs);

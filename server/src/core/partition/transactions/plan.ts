@@ -260,7 +260,7 @@ export class Plan {
     return (job.ending ?? cancels) !== undefined && hasSteps(job) && job.rules.canEnd !== true;
   }
 
-  /** Semantics 15.7: whether a run puts its own record, and has not seen a debounced put that is newer. */
+  /** Semantics 15.7: whether a run sets fields of its own record, and has not seen a debounced put that is newer. */
   #isSuperseded({ row, tuple, kind, completes, step }: Draft): boolean {
     if (tuple === undefined || kind !== 'none' || !(completes || step)) return false;
     if (this.#state.jobs.of(row).restart === undefined) return false;
@@ -283,6 +283,7 @@ export class Plan {
     const draft = this.#chosen(change);
     if (!('row' in draft)) return draft;
     if (!this.matches(draft, action.template)) return stale;
+    if (action.kind === 'update' && this.#isSuperseded(draft)) return undefined;
     const { tuples } = this.#state;
     const { row, contents } = draft;
     const old = contents?.bytes ?? tuples.bytesOf(row);
@@ -321,6 +322,7 @@ export class Plan {
   #take(change: PartChange): Obstacle | undefined {
     const draft = this.#chosen(change);
     if (!('row' in draft)) return draft;
+    if (draft.cancels !== undefined) return veto(rejected('cancels-own'));
     const isStored = draft.kind === 'none';
     if (!exists(draft) || (isStored && !this.#isForRead && !canBeTaken(this.#state, draft.row)))
       return stale;
