@@ -39,11 +39,11 @@ import { minTooLarge, rejectionOfMemory, rejectionOfTake } from '../context/admi
 import { awaitIntents, queuesOfSpace } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Settle } from '../context/ports.ts';
-import { endingJobs, isMisfit } from '../jobs/ending-jobs.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
 import { isBefore } from '../search/ranked-list.ts';
 import type { Service, Verdict, Waiter } from '../wait-queue/lane.ts';
 import { type IsAhead, noScope } from '../wait-queue/reservations.ts';
+import { endingJobs, isMisfit } from './ending-jobs.ts';
 import { Finder, type Found, judgeForTake } from './finder.ts';
 import { LaterStages } from './pipeline-stages.ts';
 import { isByAge, rankOf } from './rank.ts';

@@ -7,7 +7,7 @@ import { canBeTaken, isLeftToWorkers } from '../../partition/jobs/job-life.ts';
 import { jobsWork } from '../../partition/jobs/job-work.ts';
 import { batches } from '../../partition/store/batches.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { Finder } from '../tuples/finder.ts';
+import { Finder } from './finder.ts';
 
 const offsets = new FieldOffsets();
 
