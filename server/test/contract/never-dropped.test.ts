@@ -363,6 +363,7 @@ test('a new job is refused if it would wait for steps that nobody can undo [15.1
   };
   await t.throwsAsync(space.transact(replace), stuck);
   t.is(await space.cancel(all), 1);
+  await t.throwsAsync(space.write(payout), stuck);
   for (const options of [{}, { delayMs: 0 }])
     await t.throwsAsync(space.put(payout, options), stuck);
   await space.transact((tx) => {
@@ -424,7 +425,6 @@ test('a claim does not get the unfinished run of another template [15.7]', async
   await (await debited(space)).release();
   await space.put(Payout({ ...payout, note: 'by cheque' }), { delayMs: 0 });
   t.deepEqual(await space.claimMany(Payout.where({ note: 'by cheque' })), []);
-  await space.update(Payout.where({ user: 'ann' }), { note: null });
   t.is(await space.jobs.redrive(all), 1);
   t.true((await space.claim(all)).steps.has('debit'));
 });
@@ -434,8 +434,11 @@ test('a run that updates its own record does not overwrite a newer put [15.7]', 
   await space.put(payout);
   const claim = await debited(space);
   await space.put(Payout({ ...payout, note: 'new' }), { delayMs: 0 });
-  await claim.complete((tx) => tx.update(Payout.where({ user: 'ann' }), { note: 'paid' }));
-  t.like((await space.claim(all)).tuple, { note: 'new' });
+  await claim.complete((tx) => {
+    tx.increment(Payout.where({ user: 'ann' }), 'cents', -100);
+    tx.update(Payout.where({ user: 'ann' }), { note: 'paid' });
+  });
+  t.like((await space.claim(all)).tuple, { cents: 0, note: 'new' });
 });
 
 test('an update does not wake a debounced run that sleeps until a date [15.6, 15.7]', async (t) => {
@@ -448,6 +451,48 @@ test('an update does not wake a debounced run that sleeps until a date [15.6, 15
   await space.put(payout, { delayMs: 0 });
   await space.update(Payout.where({ user: 'ann' }), { note: 'new' });
   t.is(await space.takeIfExists(all), undefined);
+});
+
+test('a transaction cannot take a job with steps after it has changed its fields [5.22]', async (t) => {
+  const { space, Payout, payout, all } = await startPayouts(t);
+  const ann = Payout.where({ user: 'ann' });
+  await space.put(payout);
+  await (await debited(space)).release();
+  for (const change of [
+    (tx: Transaction) => tx.update(ann, { note: 'new' }),
+    (tx: Transaction) => tx.increment(ann, 'cents', 1),
+    (tx: Transaction) => tx.put(payout),
+    (tx: Transaction) => tx.put(payout, { delayMs: 0 }),
+  ]) {
+    const taken = await space.transact((tx) => {
+      change(tx);
+      return tx.takeIfExists(all);
+    });
+    t.is(taken, undefined);
+  }
+});
+
+test('a job that never ran can be replaced by one for another worker [5.27, 15.12]', async (t) => {
+  const { space, Payout, payout, all } = await startPayouts(t);
+  await space.put(payout, { delayMs: dayMs });
+  await space.transact(async (tx) => {
+    await tx.cancel(all);
+    tx.write(Payout({ ...payout, note: 'by cheque' }));
+  });
+  space.worker(Payout.where({ note: 'by cheque' }), () => [['ended', 'sent']], { onDead: report });
+  t.deepEqual(await space.take(ended), ['ended', 'sent']);
+});
+
+test('a claim of several jobs gets those with steps from several partitions [3.34, 5.22]', async (t) => {
+  const { space } = await startHouse(t);
+  const tags = ['a', 'b', 'c', 'd'];
+  const any = [m.oneOf(...tags), m.int] as const;
+  await space.writeMany(tags.map((tag) => [tag, 1]));
+  const claims = await space.claimMany(any, { min: 4 });
+  for (const claim of claims) await claim.step('hold', () => {});
+  const again = space.claimMany(any, { min: 4 });
+  for (const claim of claims) await claim.release();
+  t.is((await again).length, 4);
 });
 
 test('a transaction cannot take a job that it has cancelled [15.12]', async (t) => {

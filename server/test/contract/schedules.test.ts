@@ -1,4 +1,5 @@
 /** Semantics §11 against a real node. */
+import { setImmediate as turn } from 'node:timers/promises';
 import { connect, t as m, metaOf, type Space } from '@tuplet/client';
 import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
@@ -65,6 +66,22 @@ test('a schedule that only changes its tuple keeps its next run [11.5]', async (
   }
   await node.advance(2_200);
   t.deepEqual(await space.takeMany(['poll', m.int], { min: 1 }), [['poll', 2]]);
+});
+
+test('a schedule that changes just as it is due runs once for each planned time [11.2, 11.5]', async (t) => {
+  const { node, space } = await startHouse(t);
+  const set = (version: number) => space.schedules.set('it', { every: 10_000 }, ['poll', version]);
+  await set(0);
+  // Each round moves the clock at a later point of the change.
+  for (let round = 1; round <= 30; round += 1) {
+    await node.advance(9_000);
+    const changed = set(round);
+    for (let turns = 0; turns < round; turns += 1) await turn();
+    await Promise.all([changed, node.advance(1_000)]);
+    await node.advance(0);
+    await space.read(['poll', m.int]);
+    t.is(await space.delete(['poll', m.int]), 1, `round ${round}`);
+  }
 });
 
 test('a replaced schedule does not run, even if the call that replaced it was cancelled [11.5]', async (t) => {

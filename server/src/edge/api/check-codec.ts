@@ -68,7 +68,9 @@ export function decodePlace(bytes: Uint8Array, field: string): Place | undefined
   );
 }
 
-function isValid({ template, count, takes, amount }: Need): boolean {
+function isValid({ template, count, takes, amount, claim }: Need): boolean {
+  // Only the router's own transactions claim.
+  if (claim !== undefined) return false;
   if (template.length > transactionTemplateBytesMax || (!takes && count > 1)) return false;
   if (amount === undefined) return true;
   return !takes && [amount, ...(amount.earlier ?? [])].every(({ delta }) => isNumber(delta));

@@ -5,6 +5,7 @@ import { descendants, rootOf } from '../../core/cluster/lineage.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
 import { stateNumbers } from '../../core/partition/store/rows.ts';
 import { toByteString } from '../../schema/fields.ts';
+import type { ClaimOptions } from '../../schema/gen/log.ts';
 import type { Call, CallPorts } from './call.ts';
 import { afterFieldChecks } from './check-fields.ts';
 import { cursorInvalid, decodePageCursor, queryFingerprint } from './cursors.ts';
@@ -232,7 +233,9 @@ function read(making: Making, request: ReadRequest): Call | Failure {
         });
   const after = fingerprint && cursor ? decodePageCursor(fingerprint, cursor) : request.after;
   if (cursor && after === undefined) return cursorInvalid;
+  const claim = claimIn(space, request.claim);
   const only = {
+    ...(claim && { claim }),
     ...(failed && { failed }),
     ...(tuple && { tuple }),
     ...(order && { order }),
@@ -247,7 +250,9 @@ function read(making: Making, request: ReadRequest): Call | Failure {
       takes,
       isOnlyPartition: (takes && partitions.length === 1) || undefined,
       enough: order === undefined ? max : undefined,
-      awaited: request.willWait ? { template: toByteString(request.template), min } : undefined,
+      awaited: request.willWait
+        ? { template: toByteString(request.template), min, claim }
+        : undefined,
     });
   if (transaction && isFailure(transaction)) return transaction;
   const waits = request.waitMs > 0;
@@ -307,15 +312,19 @@ function take(making: Making, request: TakeRequest): Call | Failure {
       min,
       order,
       ...(needsRoom && { needsRoom }),
-      claim: claim && {
-        ...claim,
-        failuresMax: claim.failuresMax ?? failuresMaxOf(space.record.settings),
-      },
+      claim: claimIn(space, claim),
     },
     waits: waitMs > 0,
     waitedMs: request.waitedMs,
     reservedBy,
   });
+}
+
+/** Adds the default of the space to the options of a claim. */
+function claimIn(space: RoutedSpace, claim: TakeRequest['claim']): ClaimOptions | undefined {
+  return (
+    claim && { ...claim, failuresMax: claim.failuresMax ?? failuresMaxOf(space.record.settings) }
+  );
 }
 
 /** Creates the call for a take in a session. */

@@ -215,7 +215,10 @@ export interface ReadRequest {
   readonly takes?: boolean;
   /** For a transaction: whether it will wait unless `min` tuples match. */
   readonly willWait?: boolean;
+  /** For a transaction that hands its tuples over (protocol T12): set if they will be claimed. */
+  readonly claim?: TakeRequest['claim'];
 }
+
 export interface TakeRequest {
   readonly kind: 'take';
   readonly space: SpaceRef;

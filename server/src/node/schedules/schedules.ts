@@ -15,7 +15,6 @@ import {
   encodeTemplate,
   encodeTuple,
   errorRow,
-  Kind,
   limits,
   type MatcherSpec,
   manyMax,
@@ -25,11 +24,13 @@ import {
 } from '@tuplet/proto';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { SpaceId } from '../../base/ids.ts';
+import { untakenStates } from '../../core/partition/store/rows.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { MapPort } from '../groups/map-port.ts';
 import { isMismatch } from '../router/check-fields.ts';
 import { isFailure } from '../router/failure.ts';
+import { isConflict } from '../router/kinds/procedure.ts';
 import {
   type Answer,
   type AnswerListener,
@@ -158,9 +159,10 @@ export class Schedules {
 
   /** If a call fails here, the claim times out, and the run is repeated. */
   async #run(space: SpaceRef, schedule: StoredTuple, nowMs: number): Promise<void> {
-    const due = dueOf(schedule.bytes, nowMs, await this.#inheritedMs(space, schedule.bytes));
     const claim = { tuple: schedule.id, revision: schedule.revision };
-    const problem = 'problem' in due ? due.problem : await this.#complete(space, claim, due);
+    let problem: string | undefined;
+    do problem = await this.#complete(space, claim, schedule.bytes, nowMs);
+    while (problem === conflict);
     if (problem === undefined) return;
     const outcome = { kind: 'fail', reason: problem, retryMs: 0, isFinal: true } as const;
     await this.#call({
@@ -173,43 +175,54 @@ export class Schedules {
   }
 
   /**
-   * Semantics 11.5: for a new version, the next run of an older one with the same times. If each change began a new
-   * interval, a schedule that changes often would never run.
+   * Returns `conflict` if another version has changed meanwhile, or else why no repetition of this run could succeed, if
+   * that is so. It reads the other versions in its transaction, so that two of them never make the same run.
    */
-  async #inheritedMs(space: SpaceRef, bytes: Uint8Array): Promise<number | undefined> {
-    const [, name, , when, , , planned] = decodeTuple(bytes);
-    if (planned !== null || typeof name !== 'string' || typeof when !== 'number') return undefined;
-    const started: MatcherSpec = { kind: 'formal', formal: Kind.TIMESTAMP };
-    const matchers = [actual(tag), actual(name), any, actual(when), any, any, started];
-    const query = { template: encodeTemplate([{ matchers }]), max: 1, min: 1, waitMs: 0 };
-    const answer = await this.#call({ kind: 'read', space, ...query, states: live });
-    const [older] = answer.kind === 'found' ? answer.tuples : [];
-    return older && (decodeTuple(older.bytes).at(-1) as Timestamp).toMilliseconds();
-  }
-
-  /** Returns why no repetition of this run could succeed, if that is so. */
-  async #complete(space: SpaceRef, claim: ClaimKey, due: Due): Promise<string | undefined> {
-    const results = await this.#resultsOf(space, due);
+  async #complete(
+    space: SpaceRef,
+    claim: ClaimKey,
+    bytes: Uint8Array,
+    nowMs: number,
+  ): Promise<string | undefined> {
+    const due = dueOf(bytes, nowMs);
+    if ('problem' in due) return due.problem;
+    const query = { template: due.others, max: manyMax, min: 1, waitMs: 0 };
+    const transaction = transactionOf([]);
+    const others = await this.#call({
+      kind: 'read',
+      space,
+      ...query,
+      states: untakenStates,
+      transaction,
+    });
+    if (others.kind !== 'found') return isConflict(others) ? conflict : undefined;
+    const results = await this.#resultsOf(space, due, others.tuples);
     if (results === undefined) return undefined;
     const writes = results.map((tuple): RequestedChange => ({ kind: 'write', tuple }));
     const answer = await this.#call(
-      commitOf(space, transactionOf([{ kind: 'claim', claim }, ...writes])),
+      commitOf(space, transactionOf([{ kind: 'claim', claim }, ...writes], others.reads)),
     );
+    if (isConflict(answer)) return conflict;
     return isFailure(answer) && errorRow(answer.reason).code === 'INVALID_ARGUMENT'
       ? answer.message
       : undefined;
   }
 
-  async #resultsOf(space: SpaceRef, due: Due): Promise<readonly RequestedTuple[] | undefined> {
-    const { isStarted, isEarly, newer, same, tuple, next } = due;
-    if (!isStarted) return [next];
-    const [changes, unfinished] = await Promise.all([
-      this.#count(space, newer),
-      this.#count(space, same),
-    ]);
-    if (changes === undefined || unfinished === undefined) return undefined;
-    if (changes > 0) return [];
-    return isEarly || unfinished > 0 ? [next] : [tuple, next];
+  async #resultsOf(
+    space: SpaceRef,
+    due: Due,
+    others: readonly StoredTuple[],
+  ): Promise<readonly RequestedTuple[] | undefined> {
+    const { version, isStarted, isEarly, same, tuple, next } = due;
+    const [newest] = others
+      .filter(({ state }) => state !== 'dead')
+      .map(({ bytes }) => decodeTuple(bytes))
+      .toSorted(([, , one], [, , other]) => Number(other) - Number(one));
+    if (Number(newest?.[2]) > version) return isStarted ? [] : [next()];
+    if (!isStarted) return [next(newest)];
+    const unfinished = await this.#count(space, same);
+    if (unfinished === undefined) return undefined;
+    return isEarly || unfinished > 0 ? [next()] : [tuple, next()];
   }
 
   /** Counts the tuples that are not dead. Undefined if that fails. */
@@ -230,31 +243,34 @@ export class Schedules {
   }
 }
 
+/** What `#complete` returns if the run must be tried again. */
+const conflict = 'CONFLICT';
+
 /** A schedule that is due. */
 interface Due {
+  readonly version: number;
   /** False if a client has just written it. */
   readonly isStarted: boolean;
   /** Whether it only has to find its next run, because the clock was set. */
   readonly isEarly: boolean;
-  /** Matches newer versions of the schedule, once they have started or are paused. */
-  readonly newer: Uint8Array;
+  /** Matches the other versions of the schedule, once they have started or are paused. */
+  readonly others: Uint8Array;
   /** Matches equal tuples. The partition also skips the run if the last tuple is unfinished. */
   readonly same: Uint8Array;
   /** The tuple to write. */
   readonly tuple: RequestedTuple;
-  /** The schedule with its next run. */
-  readonly next: RequestedTuple;
+  /**
+   * The schedule with its next run. Semantics 11.5: that is the run of the `replaced` version if it has the same times, or
+   * a schedule that changes often would never run.
+   */
+  next(replaced?: readonly Value[]): RequestedTuple;
 }
 
 /**
  * Decodes a schedule and finds its next run. Any client can write one, so everything in it can be wrong.
  * `nowMs` is the partition's clock.
  */
-function dueOf(
-  bytes: Uint8Array,
-  nowMs: number,
-  inheritedMs: number | undefined,
-): Due | { readonly problem: string } {
+function dueOf(bytes: Uint8Array, nowMs: number): Due | { readonly problem: string } {
   try {
     const { name, version, when, timeZone, tuple, planned } = scheduleOf(bytes);
     const isCron = typeof when === 'string';
@@ -262,32 +278,34 @@ function dueOf(
     const isEarly = isStarted && isCron && planned.toMilliseconds() > nowMs;
     const plannedMs = isStarted ? Math.min(Math.floor(planned.toMilliseconds()), nowMs) : nowMs;
     const ownMs = nextRunMs(when, timeZone, plannedMs, nowMs);
-    const nextMs =
-      inheritedMs !== undefined && inheritedMs > nowMs ? Math.min(inheritedMs, ownMs) : ownMs;
-    const next = [tag, name, version, when, timeZone, tuple, Timestamp.fromMilliseconds(nextMs)];
-    const notNull: MatcherSpec = { kind: 'negation', matcher: actual(null) };
+    const runningAt = (nextMs: number): RequestedTuple => ({
+      bytes: encodeTuple(
+        [tag, name, version, when, timeZone, tuple, Timestamp.fromMilliseconds(nextMs)],
+        limits,
+      ),
+      leaseMs: undefined,
+      delayMs: Math.max(1, nextMs - nowMs),
+      isSchedule: true,
+    });
+    const own = runningAt(ownMs);
+    const not = (value: Value): MatcherSpec => ({ kind: 'negation', matcher: actual(value) });
     return {
+      version,
       isStarted,
       isEarly,
-      newer: encodeTemplate([
-        { matchers: [actual(tag), actual(name), above(version), any, any, any, notNull] },
+      others: encodeTemplate([
+        { matchers: [actual(tag), actual(name), not(version), any, any, any, not(null)] },
       ]),
       same: equalTo(tuple),
       tuple: { bytes: encodeTuple(tuple, limits), leaseMs: undefined, schedule: name },
-      next: {
-        bytes: encodeTuple(next, limits),
-        leaseMs: undefined,
-        delayMs: nextMs - nowMs,
-        isSchedule: true,
+      next([, , , itsWhen, itsZone, , itsNext] = []) {
+        const isSame = itsWhen === when && itsZone === timeZone && itsNext instanceof Timestamp;
+        return isSame ? runningAt(Math.min(Math.floor(itsNext.toMilliseconds()), ownMs)) : own;
       },
     };
   } catch (error) {
     return { problem: problemIn(error) };
   }
-}
-
-function above(value: Value): MatcherSpec {
-  return { kind: 'range', lower: { value, exclusive: true } };
 }
 
 function equalTo(tuple: readonly Value[]): Uint8Array {

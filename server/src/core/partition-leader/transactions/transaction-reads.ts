@@ -27,6 +27,7 @@ import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { describeRejection, type RequestRejection, rejected } from '../../../schema/rejections.ts';
 import { holdsBack } from '../../partition/grid/definition.ts';
 import { contentBytes, described } from '../../partition/jobs/described.ts';
+import { canBeTaken } from '../../partition/jobs/job-life.ts';
 import { comparePositions, noKey, sortKey } from '../../partition/store/order.ts';
 import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Draft, exists, type Plan } from '../../partition/transactions/plan.ts';
@@ -631,9 +632,13 @@ export class TransactionReads {
   }
 
   #isReady({ row, kind, contents }: Draft): boolean {
-    const { rows } = this.#context.state.tuples;
+    const { state } = this.#context;
+    if (contents?.delayMs !== undefined) return false;
+    // New fields do not free a job of its steps or its end.
     return (
-      contents?.delayMs === undefined && (row === noRow || kind === 'rewrite' || rows.isReady(row))
+      row === noRow ||
+      kind === 'rewrite' ||
+      (state.tuples.rows.isReady(row) && canBeTaken(state, row))
     );
   }
 

@@ -184,6 +184,7 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
       template: need.takes ? template : recordsOf(template, amount),
       min: this.isSpread ? 1 : need.count,
       max: need.count,
+      claim: need.claim,
     };
     const demand = amount
       ? demandOfIncrement(template, amount.field, amountOf(amount.delta))

@@ -20,6 +20,7 @@ import { toByteString } from '../../../schema/fields.ts';
 import type { NewTuple, StoredRejection } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import { rejected } from '../../../schema/rejections.ts';
+import { cannotBeUndone } from '../jobs/job.ts';
 import { currentJob, isCancellable } from '../jobs/job-life.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import type { Defined, GridParts } from './definitions.ts';
@@ -120,6 +121,9 @@ export function writeBlocker(
     written?.add(toByteString(key.bytes));
     const row = key.keys.rowWith(key.bytes);
     if (row === noRow) continue;
+    const job = currentJob(state, row);
+    if (job.ending !== undefined && cannotBeUndone(job) && tuples.length === 1)
+      return keyStuck(key, bytes);
     // Its take may have returned already, and then the receipt is on its way.
     if (!rows.isPresent(row) || isLeaving(state, row)) return { busy: state.tuples.idOf(row) };
     // Programs ignore KEY_EXISTS to skip a duplicate. With a batch, they would lose its other tuples.

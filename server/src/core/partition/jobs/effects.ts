@@ -105,7 +105,7 @@ function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple):
   const dueMs = timestampMs + (contents.delayMs ?? 0);
   const { bytes } = contents;
   if (!equalBytes(old.bytes, 0, old.bytes.length, bytes, 0, bytes.length))
-    reconsiderSleep(state, row);
+    reconsiderSleep(state, row, kind === 'debounce');
   const { restart } = state.jobs.of(row);
   if (completes && restart && kind !== 'debounce') beginNextRun(state, row, restart);
   else if (completes || (kind === 'rewrite' && !rows.isClaimed(row))) startOver(state, row, dueMs);

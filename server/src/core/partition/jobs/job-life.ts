@@ -167,7 +167,9 @@ export function canBeTaken(state: JobParts, row: Row): boolean {
 
 /** Semantics 15.7: no worker matches both the record and its unfinished run, so not even `onDead` can end that. */
 export function refuseMisfit(state: JobParts, row: Row): void {
-  failJob(state, row, { reason: jobReasons.otherWorker, isFinal: true, skipsOnDead: true });
+  const job = currentJob(state, row);
+  if (job.ending !== undefined && canLeave(job)) admitsTake(state, [row], undefined);
+  else failJob(state, row, { reason: jobReasons.otherWorker, isFinal: true, skipsOnDead: true });
 }
 
 /** Semantics 5.27: ends these jobs as if a plain take had found them. */
@@ -599,11 +601,11 @@ export function reconsiderWait(state: JobParts, row: Row): void {
 }
 
 /** Semantics 15.6: call it when a job has new fields. Its handler may have computed the date of its sleep from them. */
-export function reconsiderSleep(state: JobParts, row: Row): void {
+export function reconsiderSleep(state: JobParts, row: Row, isDebounced: boolean): void {
   const { wait, steps } = state.jobs.of(row);
   if (wait?.untilMs === undefined || state.tuples.rows.state(row) !== 'delayed') return;
-  // A debounced run keeps its old fields.
-  if (steps.some(({ name }) => name === inputStep)) return;
+  // A debounced run with other steps finishes with its old fields.
+  if (isDebounced ? steps.length > 1 : steps.some(({ name }) => name === inputStep)) return;
   change(state, row, { steps: steps.filter(({ name }) => name !== wait.name) });
   endWait(state, row);
   state.tuples.setState(row, 'ready', state.timestampMs);

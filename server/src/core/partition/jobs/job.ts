@@ -179,3 +179,8 @@ export function loadedJob(saved: SnapshotJob): Job {
     origin: (schedule ?? trace) === undefined ? noJob.origin : { schedule, trace },
   };
 }
+
+/** Whether a job has steps, but its last worker had no `onDead`. If it ends early, it stays dead. */
+export function cannotBeUndone(job: Job): boolean {
+  return hasSteps(job) && job.rules.canEnd !== true;
+}

@@ -6,7 +6,7 @@ export const jobReasons = {
   expired: 'the lease of the job has ended',
   deleted: 'a client has deleted its key',
   otherWorker:
-    'a debounced put has passed the job to another worker while a run was unfinished; restore the fields that select the worker, then redrive the job',
+    'a debounced put has passed the job to another worker while a run was unfinished; start a worker whose template matches both the old and the new fields, then redrive the job',
   timedOut: 'the claim has timed out',
   damaged: 'its file was damaged, and no replica had a copy',
   late: (deadlineMs: number | undefined): string =>

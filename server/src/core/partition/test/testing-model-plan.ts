@@ -118,7 +118,9 @@ function addChange(model: StateModel, plan: ModelPlan, change: PartChange): bool
   }
   if (!isPresent(model, tuple) || tuple.space !== plan.space) return false;
   const earlier = plan.effects.find((effect) => effect.tuple === tuple.id);
-  const isRead = plan.readTuples.includes(tuple.id) || plan.templates.length > 0;
+  const isRead =
+    plan.readTuples.includes(tuple.id) ||
+    plan.templates.some((template) => matches(template, tuple.bytes));
   const effect = effectOn(tuple, change, earlier, isRead, model.timestampMs);
   if (effect === undefined) return false;
   if (earlier !== undefined) Object.assign(earlier, effect);
@@ -137,6 +139,8 @@ function effectOn(
   const { state, ending, restart, leaseEndMs = Infinity } = tuple;
   const isOwn = earlier?.completes || earlier?.step !== undefined;
   const isBusy = state === 'claimed' && !isOwn;
+  const isStuck = (ending ?? earlier?.cancels) !== undefined && hasSteps(tuple) && !tuple.canEnd;
+  if (isStuck && !isOwn && 'tuple' in action) return undefined;
   switch (action.kind) {
     case 'write':
       if (earlier?.cancels)
@@ -164,6 +168,7 @@ function effectOn(
     }
     case 'update': {
       if (isBusy || !matches(action.template, tuple.bytes)) return undefined;
+      if (isOwn && restart && !isRead) return {};
       const fields = [...decodeTuple(tuple.bytes)];
       for (const { field, value } of action.fields) fields[field] = decodeValue(value);
       return {
@@ -175,7 +180,7 @@ function effectOn(
       return isCancellable(tuple) && !earlier?.completes ? { cancels: action.reason } : undefined;
     case 'take': {
       const isFree = state === 'ready' && !ending && !hasSteps(tuple) && leaseEndMs > nowMs;
-      return isFree ? { kind: 'remove', isTaken: true } : undefined;
+      return isFree && !earlier?.cancels ? { kind: 'remove', isTaken: true } : undefined;
     }
     case 'claim':
       return effectOnClaim(tuple, action);

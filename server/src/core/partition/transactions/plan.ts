@@ -46,7 +46,7 @@ import {
   withOldFields,
 } from '../grid/key-checks.ts';
 import { updated } from '../grid/update.ts';
-import { hasSteps } from '../jobs/job.ts';
+import { cannotBeUndone } from '../jobs/job.ts';
 import {
   canBeTaken,
   claimExists,
@@ -257,12 +257,13 @@ export class Plan {
     const isReplaced = strength[kind] > strength.debounce;
     if (row === noRow || isReplaced || completes || step || this.#isForRead) return false;
     const job = currentJob(this.#state, row);
-    return (job.ending ?? cancels) !== undefined && hasSteps(job) && job.rules.canEnd !== true;
+    return (job.ending ?? cancels) !== undefined && cannotBeUndone(job);
   }
 
   /** Semantics 15.7: whether a run sets fields of its own record, and has not seen a debounced put that is newer. */
   #isSuperseded({ row, tuple, kind, completes, step }: Draft): boolean {
-    if (tuple === undefined || kind !== 'none' || !(completes || step)) return false;
+    if (tuple === undefined || strength[kind] > strength.increment || !(completes || step))
+      return false;
     if (this.#state.jobs.of(row).restart === undefined) return false;
     return !this.#reads().some(
       ({ tuples, templates }) =>
@@ -323,7 +324,7 @@ export class Plan {
     const draft = this.#chosen(change);
     if (!('row' in draft)) return draft;
     if (draft.cancels !== undefined) return veto(rejected('cancels-own'));
-    const isStored = draft.kind === 'none';
+    const isStored = draft.row !== noRow && draft.kind !== 'rewrite';
     if (!exists(draft) || (isStored && !this.#isForRead && !canBeTaken(this.#state, draft.row)))
       return stale;
     draft.isTaken ||= draft.row !== noRow;

@@ -12,8 +12,8 @@ import { type OwnTransaction, readsOf } from './own-transaction.ts';
 
 /** A transaction chooses and reserves the tuples. Then each partition hands its own over, as for any take. */
 export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
-  const { template, max, min, order } = request;
-  const search = { space: own.space, template, max, min, waitMs: 0, order, takes: true };
+  const { template, max, min, order, claim } = request;
+  const search = { space: own.space, template, max, min, waitMs: 0, order, takes: true, claim };
   for (;;) {
     // The last search must not pass over a match that an earlier waiter may still leave.
     const willWait = own.waitMs > 0;

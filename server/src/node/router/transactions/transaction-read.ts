@@ -10,7 +10,7 @@ import type {
   RequestedPart,
   Shortage,
 } from '../../../schema/gen/coordination.ts';
-import type { PartChange, Place, ReadId } from '../../../schema/gen/log.ts';
+import type { Need, PartChange, Place, ReadId } from '../../../schema/gen/log.ts';
 import type { CallPorts } from '../call.ts';
 import { type Failure, isFailure } from '../failure.ts';
 import type { Answer, RequestedTransaction } from '../request.ts';
@@ -28,7 +28,7 @@ interface Scope {
   /** Set if any matches will do: with this many, the other partitions do not matter. */
   readonly enough?: number | undefined;
   /** Set if the transaction will wait unless `min` tuples match this encoded template. */
-  readonly awaited?: { readonly template: string; readonly min: number } | undefined;
+  readonly awaited?: (Pick<Need, 'template' | 'claim'> & { readonly min: number }) | undefined;
 }
 
 export class TransactionRead {
@@ -164,6 +164,7 @@ export class TransactionRead {
       template: awaited.template,
       count: Math.min(Math.max(1, awaited.min + taken - written), neededMax),
       takes,
+      claim: awaited.claim,
       isStrict: shortages.some(({ isStrict }) => isStrict) || undefined,
     };
     const nowMs = Math.min(...shortages.map((each) => each.nowMs));

@@ -391,7 +391,13 @@ test('W1: a ready match is handed over with one entry', (t) => {
   const ids = put(group, newTuple('job', 1), newTuple('job', 2));
   group.receive(1, take(group, operation(session, 1), job));
   t.deepEqual(group.proposed, [
-    { kind: 'hand', operation: operation(session, 1), tuples: ids.slice(0, 1), claim: undefined },
+    {
+      kind: 'hand',
+      operation: operation(session, 1),
+      tuples: ids.slice(0, 1),
+      claim: undefined,
+      misfit: undefined,
+    },
   ]);
   group.commit();
   t.deepEqual(
