@@ -1,5 +1,4 @@
 /** Semantics §11 against a real node. */
-import { setImmediate as turn } from 'node:timers/promises';
 import { connect, t as m, metaOf, type Space } from '@tuplet/client';
 import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
@@ -68,20 +67,21 @@ test('a schedule that only changes its tuple keeps its next run [11.5]', async (
   t.deepEqual(await space.takeMany(['poll', m.int], { min: 1 }), [['poll', 2]]);
 });
 
-test('a schedule that changes just as it is due runs once for each planned time [11.2, 11.5]', async (t) => {
-  const { node, space } = await startHouse(t);
-  const set = (version: number) => space.schedules.set('it', { every: 10_000 }, ['poll', version]);
-  await set(0);
-  // Each round moves the clock at a later point of the change.
-  for (let round = 1; round <= 30; round += 1) {
-    await node.advance(9_000);
-    const changed = set(round);
-    for (let turns = 0; turns < round; turns += 1) await turn();
-    await Promise.all([changed, node.advance(1_000)]);
-    await node.advance(0);
-    await space.read(['poll', m.int]);
-    t.is(await space.delete(['poll', m.int]), 1, `round ${round}`);
-  }
+test('a schedule that changes just as it is due makes that run once, and keeps its times [11.2, 11.5]', async (t) => {
+  const { node, space } = await startHouse(t, {
+    needsOneNode: 'both versions must be due at once',
+  });
+  const first = await space.schedules.set('it', { every: 4_000 }, ['poll', 1]);
+  // This keeps the old version from making its run.
+  const claimed = space.claim(['tuplet/schedule', 'it', 1, m.rest]);
+  await space.claim(['tuplet/schedule', 'it', 1, m.rest], { waitMs: 0 });
+  await node.advance(4_500);
+  await claimed;
+  await space.schedules.set('it', { every: 4_000 }, ['poll', 2]);
+  await node.advance(1_000);
+  t.deepEqual(await space.takeMany(['poll', m.int]), [['poll', 2]]);
+  const [{ next } = {}] = await space.schedules.list();
+  t.is(next?.toMilliseconds(), (first?.toMilliseconds() ?? 0) + 4_000);
 });
 
 test('a replaced schedule does not run, even if the call that replaced it was cancelled [11.5]', async (t) => {
