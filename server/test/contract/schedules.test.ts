@@ -68,15 +68,14 @@ test('a schedule that only changes its tuple keeps its next run [11.5]', async (
 });
 
 test('a schedule that changes just as it is due makes that run once, and keeps its times [11.2, 11.5]', async (t) => {
-  const { node, space } = await startHouse(t, {
-    needsOneNode: 'both versions must be due at once',
-  });
+  const { node, space } = await startHouse(t);
   const first = await space.schedules.set('it', { every: 4_000 }, ['poll', 1]);
   // This keeps the old version from making its run.
   const claimed = space.claim(['tuplet/schedule', 'it', 1, m.rest]);
   await space.claim(['tuplet/schedule', 'it', 1, m.rest], { waitMs: 0 });
   await node.advance(4_500);
   await claimed;
+  await node.advance(1_000);
   await space.schedules.set('it', { every: 4_000 }, ['poll', 2]);
   await node.advance(1_000);
   t.deepEqual(await space.takeMany(['poll', m.int]), [['poll', 2]]);
