@@ -512,13 +512,12 @@ export class Space {
     tuple: Storable<Fields>,
     options?: PutOptions,
   ): Promise<Written> {
-    return this.#calls.run(methods.put, optionsFor(tuple, options), putChecks, async () => {
+    return this.#calls.run(methods.put, optionsFor(tuple, options), putChecks, () => {
       const transaction = { changes: [toPut(tuple, options)] };
-      const written = await this.#calls.send('commit', { transaction }, options, ({ result }) =>
+      const sent = this.#calls.send('commit', { transaction }, options, ({ result }) =>
         toWritten(result?.kind === 'written' ? result.value : null),
       );
-      if (options?.delayMs !== undefined) checkNotOwnJob(written.id);
-      return written;
+      return options?.delayMs === undefined ? sent : sent.then(checkNotOwnJob);
     });
   }
 

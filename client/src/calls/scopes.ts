@@ -2,6 +2,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { errorFor, type TupletError } from '../error.ts';
 import type { Location } from '../grpc/address.ts';
+import type { Written } from '../tuples/written.ts';
 import { warnOnce } from '../warn-once.ts';
 import type { Method } from './caller.ts';
 
@@ -50,10 +51,11 @@ export function checkOutsideTransaction({ name }: Method): void {
   throw errorFor('REQUEST_INVALID', message);
 }
 
-/** Warns if a handler has put the tuple with this id, and that is its own job. */
-export function checkNotOwnJob(id: number): void {
-  if (!handlerScope.getStore()?.jobs.some(({ claim }) => claim.id === id)) return;
-  warnOnce(
-    'a handler has started its own job over with space.put, which also undoes a cancel; call tx.put in claim.complete instead',
-  );
+/** Warns if the tuple that a handler has put is its own job. */
+export function checkNotOwnJob(written: Written): Written {
+  if (handlerScope.getStore()?.jobs.some(({ claim }) => claim.id === written.id))
+    warnOnce(
+      'a handler has started its own job over with space.put, which also undoes a cancel; call tx.put in claim.complete instead',
+    );
+  return written;
 }

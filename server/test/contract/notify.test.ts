@@ -177,30 +177,34 @@ test('the events of a batch share a revision, the last is marked, and no cursor 
 });
 
 test('a position inside a commit continues with the next event, also after a split replacement [8.2, 8.7]', async (t) => {
-  const { client } = await startHouse(t, { needsOneNode: 'its commit must be in one partition' });
-  await client.admin.createSpace('large', { tupleBytesMax: 3_000_000 });
-  const space = client.space('large');
-  await space.define('job', { key: 1, unique: true });
-  const large = 'x'.repeat(2_000_000);
-  await space.write(['job', 1, large]);
-  await using start = space.notify(['job', m.rest]);
-  await start.ready;
-  let from = start.position ?? t.fail();
-  await space.transact((tx) => {
-    for (const id of [0, 1, 2]) tx.put(['job', id, id === 1 ? `${large}y` : '']);
-  });
-  const got: unknown[] = [];
-  for (const _ of [0, 1, 2]) {
-    const events = space.notify(['job', m.rest], { from });
-    const [event] = await first(events, 1);
-    got.push([event?.kind, event?.tuple?.[1], event?.isLast]);
-    from = events.position ?? t.fail();
-  }
-  t.deepEqual(got, [
-    ['written', 0, false],
-    ['replaced', 1, false],
-    ['written', 2, true],
-  ]);
+  const { client, server } = await startHouse(t);
+  const run = async (): Promise<void> => {
+    await client.admin.createSpace('large', { tupleBytesMax: 3_000_000 });
+    const space = client.space('large');
+    await space.define('job', { key: 1, unique: true });
+    const large = 'x'.repeat(2_000_000);
+    await space.write(['job', 1, large]);
+    await using start = space.notify(['job', m.rest]);
+    await start.ready;
+    let from = start.position ?? t.fail();
+    await space.transact((tx) => {
+      for (const id of [0, 1, 2]) tx.put(['job', id, id === 1 ? `${large}y` : '']);
+    });
+    const got: unknown[] = [];
+    for (const _ of [0, 1, 2]) {
+      const events = space.notify(['job', m.rest], { from });
+      const [event] = await first(events, 1);
+      got.push([event?.kind, event?.tuple?.[1], event?.isLast]);
+      from = events.position ?? t.fail();
+    }
+    t.deepEqual(got, [
+      ['written', 0, false],
+      ['replaced', 1, false],
+      ['written', 2, true],
+    ]);
+  };
+  // A split would divide the commit between partitions.
+  await (server.withoutChurn?.(run) ?? run());
 });
 
 /** The request that resumes after the last received event. */

@@ -12,7 +12,7 @@ import {
   t,
 } from '@tuplet/client';
 import { accounts, HeldWorker, type JobTuple, pay } from './held-worker.ts';
-import { type Claim, isCancellable, isLeaving, type Job, Model } from './model.ts';
+import { type Claim, cannotBeUndone, isCancellable, isLeaving, type Job, Model } from './model.ts';
 import type {
   Operation,
   Options,
@@ -282,6 +282,10 @@ class Driver {
       return jobs;
     }
     const tuple = tupleOf({ ...version, number: job?.number ?? number, revision: number });
+    if (job?.ending !== undefined && cannotBeUndone(job)) {
+      equal(await succeeds(this.#space.put(tuple, putOptions(version)), 'KEY_EXISTS'), false);
+      return jobs;
+    }
     if (how === 'put') await this.#space.put(tuple, putOptions(version));
     else {
       await this.#space.transact(async (tx) => {
@@ -300,14 +304,15 @@ class Driver {
     if (!this.model.settings.isUnique || job === undefined || !isCancellable(job)) return undefined;
     // The commit would wait until the job has started over.
     if (job.restart !== undefined) return undefined;
-    await this.#space.transact(async (tx) => {
+    const replaced = this.#space.transact(async (tx) => {
       equal(await tx.cancel(versionsOf(job)), 1);
       tx.write(
         tupleOf({ ...version, number: job.number, revision: number }),
         writeOptions(version),
       );
     });
-    this.model.cancelAndWrite(number, job, version);
+    equal(await succeeds(replaced, 'KEY_EXISTS'), !cannotBeUndone(job));
+    if (!cannotBeUndone(job)) this.model.cancelAndWrite(number, job, version);
     return [job];
   }
 

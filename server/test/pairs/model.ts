@@ -98,6 +98,11 @@ export function isLeaving(job: Job): boolean {
   return !isCancellable(job) && !job.isDead;
 }
 
+/** Semantics 15.14: whether it would stay dead after an early end, and keep its key. */
+export function cannotBeUndone(job: Job): boolean {
+  return hasSteps(job) && !job.hadOnDead;
+}
+
 export class Model {
   /** The jobs in the space, the oldest first. */
   jobs: Job[] = [];

@@ -124,9 +124,10 @@ export class Schedules {
     if (found.kind !== 'found') return false;
     found.delivery?.delivered();
     const due = found.tuples;
-    if (due[0] === undefined) return true;
-    const nowMs = await this.#claimedAtMs(space, due[0]);
-    if (nowMs === undefined) return false;
+    let nowMs: number | undefined;
+    // A change of a schedule can have removed some of them.
+    for (const schedule of due) nowMs ??= await this.#claimedAtMs(space, schedule);
+    if (nowMs === undefined) return true;
     const runs: Promise<void>[] = [];
     for (const schedule of due) {
       runs.push(this.#run(space, schedule, nowMs));
