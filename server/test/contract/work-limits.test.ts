@@ -117,3 +117,18 @@ test('a change of jobs by template limits the template, which each of its entrie
   const { space } = await startHouse(t);
   await t.throwsAsync(space.delete(['job', 'x'.repeat(70_000)]), { message: /65536/ });
 });
+
+test('the work of an increment does not grow with the number of claims [3.11]', async (t) => {
+  const { space } = await startHouse(t, { partitions: 1 });
+  await space.define('stock', { key: 1, unique: true });
+  await space.writeMany(Array.from({ length: 100 }, (_, item) => ['stock', item, 1_000]));
+  await space.writeMany(Array.from({ length: 400 }, () => ['order']));
+  const workWith = async (moreClaims: number): Promise<number> => {
+    await space.claimMany(['order'], { min: moreClaims, limit: moreClaims });
+    const before = matching.bytes;
+    await space.increment(['stock', 7, m.atLeast(1)], 2, -1);
+    return matching.bytes - before;
+  };
+  const [few, many] = [await workWith(4), await workWith(396)];
+  t.true(many < 1.2 * few, `${few} bytes with 4 claims, and ${many} with 400`);
+});

@@ -163,7 +163,9 @@ export class LeaderContext {
     const isReadyEnough = others.every(
       (state) => counts[state] === 0 || (state === 'claimed' && hasFewClaims),
     );
-    const now = isReadyEnough ? matcher : allMatcher;
+    const comparesClaims = others.includes('claimed') && state.jobs.claimed.size > 0;
+    const isByKey = isReadyEnough && comparesClaims && allMatcher.findsByKey(query);
+    const now = isReadyEnough && !isByKey ? matcher : allMatcher;
     return new Search(state, others.length === 0 ? matcher : allMatcher, query, now);
   }
 

@@ -74,6 +74,14 @@ export class TupleMatcher {
     return new Walk(tuples, wanted.template, candidates, choice);
   }
 
+  /** Whether a search by age needs only the index of a unique key, which has the tuples in all states. */
+  findsByKey({ space, template: { alternatives }, order }: Wanted): boolean {
+    const [only] = alternatives;
+    if (only === undefined || alternatives.length > 1 || order !== undefined) return false;
+    const fixed = conditionsOf(only).equalities.filter(hasOneValue);
+    return this.#uniqueIndexFor(space, only, fixed) !== undefined;
+  }
+
   /** Chooses the indexes for another slice of a search that began with a walk. */
   resumedChoice(space: SpaceId): IndexChoice {
     return new IndexChoice(this.#indexes, space, this.#scope, true);
@@ -158,19 +166,28 @@ export class TupleMatcher {
     choice: IndexChoice,
   ): TupleIndex | undefined {
     if (equalities.length === 0) return undefined;
-    const { definitions } = this.#state;
-    if (equalities.length > 1 && definitions.hasSpace(space)) {
-      const [unique, ...others] =
-        tagKeys(pattern)?.map((tag) => definitions.ofKey(space, tag)?.keys?.index) ?? [];
-      const hasKey = unique?.fields.every((own) =>
-        equalities.some(({ path }) => isSamePath(path, own)),
-      );
-      if (hasKey && others.every((each) => each === unique)) return unique;
-    }
+    const unique = this.#uniqueIndexFor(space, pattern, equalities);
+    if (unique !== undefined) return unique;
     const [tag] = pattern.matchers;
     if (equalities.length === 1 && tag?.kind === 'actual' && this.#isDominatedBy(space, tag))
       return choice.narrowest(equalities);
     return choice.exact(equalities) ?? choice.narrowest(equalities);
+  }
+
+  /** The index of the unique key that an alternative fixes, if it does. */
+  #uniqueIndexFor(
+    space: SpaceId,
+    pattern: CompiledPattern,
+    equalities: readonly Equality[],
+  ): TupleIndex | undefined {
+    const { definitions } = this.#state;
+    if (equalities.length < 2 || !definitions.hasSpace(space)) return undefined;
+    const [unique, ...others] =
+      tagKeys(pattern)?.map((tag) => definitions.ofKey(space, tag)?.keys?.index) ?? [];
+    const hasKey = unique?.fields.every((own) =>
+      equalities.some(({ path }) => isSamePath(path, own)),
+    );
+    return hasKey && others.every((each) => each === unique) ? unique : undefined;
   }
 
   /** Whether a space has so few tuples with other tags that building an index of the tag would save nothing. */
