@@ -105,7 +105,9 @@ function fixedAt(
 ): Run | 'missing' | undefined {
   const fixed = fixedValue(matcher);
   if (fixed !== null)
-    return locateInside(fixed, recordKeys) ? { ...located, bytes: fixed.bytes } : 'missing';
+    return locateInside(fixed, recordKeys)
+      ? { bytes: fixed.bytes, start: located.start, end: located.end }
+      : 'missing';
   const [first, ...inner] = recordKeys;
   if (first === undefined || matcher?.kind !== 'record') return undefined;
   const entry = matcher.entries.find(({ key }) =>

@@ -307,8 +307,8 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     if (this.#lastTake !== undefined) await this.#lastTake;
     this.#checkOpen();
     const { calls, header } = this.#owner;
-    const transaction = { ...header, changes: [...this.changes], checks: [...this.checks] };
-    const request = { ...fields, transaction };
+    const transaction = { changes: [...this.changes], checks: [...this.checks], ...header };
+    const request = { transaction, ...fields };
     const response = await calls.send(name, request, this.#owner.options(), (each) => each);
     this.#checkOpen();
     if (response.check.length > 0) this.checks.push(response.check);

@@ -177,7 +177,7 @@ async function finish(
 ): Promise<undefined> {
   if (end.kind === 'threw') return confirm(shared, reads);
   const { time, committer } = shared;
-  const commit = committer.commit({ ...reads, changes: run.changes }, end.result, time.options());
+  const commit = committer.commit({ changes: run.changes, ...reads }, end.result, time.options());
   // A worker's commit can wait for room indefinitely, so that time does not count.
   await (committer.wait ? time.excluding(commit) : commit).catch((error) => {
     throw withCondition(error, run.changes, committer.firstChange, run.conditions);

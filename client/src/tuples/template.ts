@@ -72,10 +72,14 @@ function range<Bound extends Orderable>(
   const spec: MatcherSpec = {
     kind: 'range',
     ...(family === undefined ? {} : { family }),
-    ...(lower === undefined ? {} : { lower: { ...lower, value: toStored(lower.value) } }),
-    ...(upper === undefined ? {} : { upper: { ...upper, value: toStored(upper.value) } }),
+    ...(lower === undefined ? {} : { lower: storedEnd(lower) }),
+    ...(upper === undefined ? {} : { upper: storedEnd(upper) }),
   };
   return new Matcher(spec, convert);
+}
+
+function storedEnd({ value, exclusive = false }: RangeEnd) {
+  return { value: toStored(value), exclusive };
 }
 
 /** Returns the matcher for one field of a template. */

@@ -84,7 +84,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   #hasWarned = false;
 
   constructor(assignment: Assignment, tuple: unknown[], owner: JobOwner) {
-    this.assignment = { ...assignment, stored: null };
+    this.assignment = Object.assign({}, assignment, { stored: null });
     this.claim = new ActiveClaim(tuple, owner.space.calls, this);
     this.#owner = owner;
   }

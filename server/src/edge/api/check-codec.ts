@@ -1,5 +1,7 @@
 /** Encodes and decodes the checks and places of transactions. Clients only pass them on. */
+
 import { manyMax, numberOf, type Value } from '@tuplet/proto';
+import { flatMap } from '../../base/collections.ts';
 import { keptNeedsMax } from '../../base/limits.ts';
 import { decodeMessage, encodeMessage } from '../../base/wire-fields.ts';
 import { allNeeds } from '../../core/partition/jobs/wait-table.ts';
@@ -32,7 +34,7 @@ export function encodeCheck(reads: readonly ReadId[] | undefined): Uint8Array | 
 /** Throws RejectedError. */
 export function decodeChecks(checks: readonly Uint8Array[], field: string): readonly ReadId[] {
   checkSize(field, checks.length, [0, manyMax], 'checks');
-  const reads = checks.flatMap((check) => {
+  const reads = flatMap(checks, (check) => {
     try {
       return decodeMessage(readCheck, check).reads;
     } catch {

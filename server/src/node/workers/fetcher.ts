@@ -1,6 +1,7 @@
 /** Claims jobs for the free slots of a worker, and collects them into batches. */
 
 import { errorRow, manyMax } from '@tuplet/proto';
+import { merge } from '../../base/collections.ts';
 import type { Cancel } from '../../base/environment.ts';
 import { originOf, type PartitionId } from '../../base/ids.ts';
 import { ageOf } from '../../core/partition/tuples/write.ts';
@@ -143,7 +144,7 @@ export class Fetcher {
       if (!this.#sessions.prepare()) break;
       this.#standby.begin(standby);
       const flags = { isOnlyPartition: false, isExclusive: false, needsRoom: undefined };
-      this.#begin({ ...standby, ...flags, standby, waitMs: standbyMs });
+      this.#begin(merge(standby, merge(flags, { standby, waitMs: standbyMs })));
     }
     return true;
   }
@@ -192,7 +193,7 @@ export class Fetcher {
         this.#answered(take, answer);
       },
     );
-    const take = { ...plan, operation, cancel };
+    const take = merge(plan, { operation, cancel });
     (plan.standby === undefined ? this.#takes : this.#standing).add(take);
   }
 

@@ -1,4 +1,5 @@
 /** What a worker and its node say to each other. `work.proto` describes the fields. */
+import { merge } from '../../base/collections.ts';
 import type { Sequence, SessionId } from '../../base/ids.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
@@ -79,5 +80,5 @@ export interface ClaimedJob extends TakenClaim {
 
 /** A copy for a job that must wait. The original would keep a large, shared buffer in memory. */
 export function detached<Job extends { readonly stored: StoredTuple }>(job: Job): Job {
-  return { ...job, stored: { ...job.stored, bytes: job.stored.bytes.slice() } };
+  return Object.assign({}, job, { stored: merge(job.stored, { bytes: job.stored.bytes.slice() }) });
 }

@@ -1,5 +1,7 @@
 /** Sends what a worker reports about its jobs to their partitions, and replies (protocol X5). */
+
 import { durationMsMax, errorRow, hash32, limits, manyMax } from '@tuplet/proto';
+import { flatMap, merge } from '../../base/collections.ts';
 import { groupBy } from '../../base/group-by.ts';
 import { originOf } from '../../base/ids.ts';
 import { batchShrinking } from '../../core/partition/jobs/job-life.ts';
@@ -110,7 +112,7 @@ export class Settlements {
     const { outcome } = report.item;
     if (outcome.kind !== 'wait') return report;
     const worker = hash32(this.#context.options.template);
-    return { ...report, item: { ...report.item, outcome: { ...outcome, worker } } };
+    return merge(report, { item: merge(report.item, { outcome: merge(outcome, { worker }) }) });
   }
 
   /** Returns jobs to the space that the worker has never got. */
@@ -223,7 +225,7 @@ export class Settlements {
     else if (report.id === 0 && failure.place !== undefined) {
       const outcome = waitOfTransaction(report.item.outcome.reads, failure.place);
       this.#count(report, -1);
-      this.#add({ ...settlement, report: this.#signed(ownReport(report.item, outcome)) });
+      this.#add(merge(settlement, { report: this.#signed(ownReport(report.item, outcome)) }));
     } else if (report.id === 0 || !openReasons.has(reason)) this.#rejected(settlement, failure);
     else {
       this.#count(report, -1);
@@ -238,7 +240,7 @@ export class Settlements {
     const { outcome } = report.item;
     if (endsClaim(outcome)) this.#jobs.setState(job, 'blocked');
     if (outcome.kind !== 'complete') return;
-    const results = outcome.changes.flatMap((change) => ('tuple' in change ? change.tuple : []));
+    const results = flatMap(outcome.changes, (change) => ('tuple' in change ? change.tuple : []));
     this.blockedResults = { slots: this.#context.slotsOf(results.slice(0, manyMax)) };
   }
 
@@ -278,7 +280,8 @@ export class Settlements {
       return;
     }
     this.#count(report, -1);
-    if (pauseMs === undefined) this.#add({ ...settlement, report: rejectedEnd(report, failure) });
+    if (pauseMs === undefined)
+      this.#add(merge(settlement, { report: rejectedEnd(report, failure) }));
     else
       this.#context.ports.send({ kind: 'reply', id: report.id, error: failure, resendMs: pauseMs });
   }
@@ -314,7 +317,7 @@ export function rejectedEnd(
     isEnding || fullReasons.has(reason)
       ? { kind: 'release', retryMs: isEnding ? 0 : fullDelayMs }
       : { kind: 'fail', reason: shortened(text), retryMs: undefined, isFinal };
-  return { ...ownReport(item, outcome), id, rejection };
+  return merge(ownReport(item, outcome), { id, rejection });
 }
 
 /** Turns a failure into a release if it is not the fault of the job. */
@@ -324,10 +327,9 @@ function withoutBlame(report: Report, job: AssignedJob): Report {
   const isShared = report.hasBatchFailed === true && batchSize > 1;
   if (!isShared && job.interruption === undefined) return report;
   const batchMax = isShared ? Math.ceil(batchSize / batchShrinking) : undefined;
-  return {
-    ...report,
-    item: { ...report.item, outcome: { kind: 'release', retryMs: 0, batchMax } },
-  };
+  return merge(report, {
+    item: merge(report.item, { outcome: { kind: 'release', retryMs: 0, batchMax } }),
+  });
 }
 
 function ownReport({ tuple, revision }: ClaimKey, outcome: SettleItem['outcome']): Report {
@@ -341,7 +343,7 @@ function onlyWrites({ changes, reads }: RequestedTransaction): boolean {
 /** The reports are all completions, or none is. */
 function requestFor(space: SpaceRef, reports: readonly Report[]): Request {
   const items = reports.map(({ item }) => item);
-  const completions = items.flatMap(({ outcome }) => (outcome.kind === 'complete' ? outcome : []));
+  const completions = flatMap(items, ({ outcome }) => (outcome.kind === 'complete' ? outcome : []));
   const [first, report] = [completions[0], reports[0]];
   if (first === undefined || report === undefined)
     return {
@@ -352,8 +354,8 @@ function requestFor(space: SpaceRef, reports: readonly Report[]): Request {
       many: true,
     };
   if (onlyWrites(first))
-    return commitOf(space, transactionOf(completions.flatMap(({ changes }) => changes)));
-  return { ...commitOf(space, first), operation: operationOf(report, first) };
+    return commitOf(space, transactionOf(flatMap(completions, ({ changes }) => changes)));
+  return merge(commitOf(space, first), { operation: operationOf(report, first) });
 }
 
 /** X5: a handler acts on the outcome of its transaction. So each copy of its report must get the same one (T6). */

@@ -8,6 +8,7 @@
  * Also warns of tuples that its oldest waiting jobs miss in the same way, and of the jobs that a worker misses
  * because its named reader has overflowed.
  */
+
 import {
   allMatchers,
   type CompiledMatcher,
@@ -25,6 +26,7 @@ import {
   StoredTag,
   type Template,
 } from '@tuplet/proto';
+import { flatMap, merge } from '../../base/collections.ts';
 import { templateOf } from '../../core/partition/jobs/wait-table.ts';
 import type { StoredTuple, TupleState } from '../../schema/gen/results.ts';
 import { overflowText } from '../router/procedures/readers.ts';
@@ -85,7 +87,7 @@ export function watchForStrandedJobs(context: WorkerContext, hasWaited: () => bo
 function checkWaits(context: WorkerContext, warned: Set<string>): void {
   const { space, template } = context.options;
   const search = { space, template, states: ['waiting'] as const };
-  context.ports.call({ ...sample, ...search }, (answer) => {
+  context.ports.call(merge(sample, search), (answer) => {
     for (const { job } of answer.kind === 'found' ? answer.tuples : [])
       if (job?.wait?.need?.takes) check(context, 'wait', templateOf(job.wait.need), warned);
   });
@@ -108,7 +110,7 @@ function check(
     found: (tuples: readonly StoredTuple[]) => void,
   ): void => {
     const search = { space, template: encodeTemplate(patterns), states: [state] };
-    context.ports.call({ ...sample, ...search }, (answer) => {
+    context.ports.call(merge(sample, search), (answer) => {
       if (answer.kind === 'nothing') found([]);
       if (answer.kind === 'found')
         found(answer.tuples.filter((each) => isQuickToCompare(each) && !matches(template, each)));
@@ -116,7 +118,7 @@ function check(
   };
   const warn = ({ id, bytes }: StoredTuple): void => {
     const tuple = storedFields(bytes);
-    const [difference] = tagged.flatMap((pattern) => shapeDifference(taker, pattern, tuple) ?? []);
+    const [difference] = flatMap(tagged, (pattern) => shapeDifference(taker, pattern, tuple) ?? []);
     if (difference === undefined) return;
     const cause = `(${decodeValue(tuple[0] as Uint8Array)}) in space ${space.name}: ${difference.text}`;
     // Another worker may be busy with such jobs.
@@ -146,7 +148,7 @@ function checkReaders(
   warned: Set<string>,
 ): void {
   const { space } = options;
-  const names = target.template.alternatives.flatMap(({ matchers: [tag, name] }) =>
+  const names = flatMap(target.template.alternatives, ({ matchers: [tag, name] }) =>
     tag?.kind === 'actual' && accepts(tag, encodeValue(eventTag)) ? [name] : [],
   );
   if (names.length === 0) return;

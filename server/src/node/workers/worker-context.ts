@@ -1,5 +1,7 @@
 /** What the parts of a worker share: its options, its calls to the router, and its stream. */
+
 import { errorRow } from '@tuplet/proto';
+import { flatMap } from '../../base/collections.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { Slot, SpaceId } from '../../base/ids.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
@@ -70,7 +72,7 @@ export class WorkerContext {
   slotsOf(tuples: readonly RequestedTuple[]): Slot[] {
     const space = this.ports.spaces.resolve(this.options.space);
     const placed = isFailure(space) ? [] : tuples.map((tuple) => space.place(tuple, 'tuple'));
-    return [...new Set(placed.flatMap((each) => (isFailure(each) ? [] : each.tuple.slot)))];
+    return [...new Set(flatMap(placed, (each) => (isFailure(each) ? [] : each.tuple.slot)))];
   }
 
   /** Returns an error if the space was dropped since an earlier call, even if a new one has its name. */

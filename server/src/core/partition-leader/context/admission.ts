@@ -1,6 +1,7 @@
 /** Rejects calls when a session, a partition or the memory has reached its limits. */
 
 import type { CallUse } from '../../../base/call-memory.ts';
+import { merge } from '../../../base/collections.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Mutate, Take } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
@@ -150,11 +151,12 @@ export function rejectionOfGrowth(
   growth: Growth,
   freed?: Pick<Growth, 'tuples' | 'bytes'>,
 ): RequestRejection | undefined {
-  const net = freed && {
-    ...growth,
-    tuples: growth.tuples - freed.tuples,
-    bytes: growth.bytes - freed.bytes,
-  };
+  const net =
+    freed &&
+    merge(growth, {
+      tuples: growth.tuples - freed.tuples,
+      bytes: growth.bytes - freed.bytes,
+    });
   return lackOfRoomFor(context, growth) ?? context.ports.overQuota(net ?? growth);
 }
 

@@ -1,5 +1,7 @@
 /** Keeps a merge from bringing back definitions that the child has removed and then forgotten (protocol M3). */
+
 import { identityOfValue, type Value } from '@tuplet/proto';
+import { flatMap } from '../../../base/collections.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import type { Closed, DefineCommand } from '../../../schema/gen/log.ts';
@@ -28,7 +30,7 @@ export function removalsBefore(context: LeaderContext, closed: Closed): DefineCo
     .filter((each) => !isPlain(each.definition) && belongsToChild(each));
   if (copies.length === 0) return [];
   const replaced = definedTags(closed);
-  return copies.flatMap(({ space, definition }): DefineCommand[] => {
+  return flatMap(copies, ({ space, definition }): DefineCommand[] => {
     const { tags, version } = definition;
     if (tags.every((tag) => replaced.has(nameOf(space, tag)))) return [];
     const plain = plainDefinition(tags, Math.min(version + 1, versionMax));
@@ -37,7 +39,7 @@ export function removalsBefore(context: LeaderContext, closed: Closed): DefineCo
 }
 
 function definedTags({ contents }: Closed): Set<string> {
-  const names = decodeMessage(readChildContents, contents).definitions.flatMap((item) =>
+  const names = flatMap(decodeMessage(readChildContents, contents).definitions, (item) =>
     item.kind === 'definition' ? item.definition.tags.map((tag) => nameOf(item.space, tag)) : [],
   );
   return new Set(names);

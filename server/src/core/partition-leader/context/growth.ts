@@ -1,4 +1,5 @@
 /** How much a change adds to a space, for quotas and full nodes (semantics 10.4, 10.10). */
+import { flatMap, merge } from '../../../base/collections.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { tupleOverheadBytes } from '../../../base/limits.ts';
 import type { CommitChange } from '../../../schema/gen/coordination.ts';
@@ -56,15 +57,14 @@ export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Gro
  * could use it up. The size is known only for a write of several tuples.
  */
 export function growthOfParts({ space, parts, isBatch }: CommitChange): Growth {
-  const actions = parts.flatMap(({ changes }) => changes.map(({ action }) => action));
-  const tuples = actions.flatMap((action) => ('tuple' in action ? action.tuple : []));
+  const actions = flatMap(parts, ({ changes }) => changes.map(({ action }) => action));
+  const tuples = flatMap(actions, (action) => ('tuple' in action ? action.tuple : []));
   const guarded = actions.filter((action) => 'template' in action);
-  return {
-    ...growthOfWrites(space, isBatch ? tuples : []),
+  return merge(growthOfWrites(space, isBatch ? tuples : []), {
     addedBytes: 0,
     writes: tuples.length + guarded.length,
     isWork: actions.some(({ kind }) => kind === 'claim'),
-  };
+  });
 }
 
 export function growthOfSettlements(space: SpaceId, claims: readonly SettledClaim[]): Growth {
@@ -149,5 +149,5 @@ export function growthOfEffects(
     if (store.rows.stubBytes(row) > 0)
       growth.fileBytes += store.rows.size(row) - store.rows.stubBytes(row);
   }
-  return effects[0]?.contents?.original === undefined ? growth : { ...growth, isCopy: true };
+  return effects[0]?.contents?.original === undefined ? growth : merge(growth, { isCopy: true });
 }

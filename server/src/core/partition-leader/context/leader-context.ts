@@ -1,5 +1,6 @@
 import { assert } from '../../../base/assert.ts';
 import { Charges } from '../../../base/call-memory.ts';
+import { merge } from '../../../base/collections.ts';
 import type { CallId, LogIndex, PartitionId, RouterId, Term, TupleId } from '../../../base/ids.ts';
 import { agesPerMs, type StateLimits } from '../../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
@@ -255,6 +256,6 @@ export class LeaderContext {
         return { kind: 'done', call, partition, epoch };
       default:
     }
-    return { ...answer, call, partition, epoch };
+    return merge(answer, { call, partition, epoch });
   }
 }

@@ -2,6 +2,7 @@
 
 import type { Template } from '@tuplet/proto';
 import type { CallUse, Charge } from '../../../base/call-memory.ts';
+import { flatMap } from '../../../base/collections.ts';
 import { noSpace, type SpaceId } from '../../../base/ids.ts';
 import { listedBytesMax } from '../../../base/limits.ts';
 import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
@@ -20,7 +21,7 @@ const continuationBytes = 2_048;
 /** The memory that a message holds while it waits at a leader. */
 export function chargeOf(message: ToLeader, use: CallUse = 'requests'): Charge {
   const changes = changesOf(message);
-  const templates = changes.flatMap(({ action }) => ('template' in action ? action.template : []));
+  const templates = flatMap(changes, ({ action }) => ('template' in action ? action.template : []));
   const { space, template } = subjectOf(message);
   if (template !== undefined) templates.push(template);
   const items = changes.length + itemsOf(message);
@@ -42,7 +43,7 @@ function subjectOf(message: ToLeader): {
 function changesOf(message: ToLeader): readonly PartChange[] {
   if ('transaction' in message) return message.transaction?.changes ?? [];
   const isCommit = message.kind === 'mutate' && message.change.kind === 'commit';
-  return isCommit ? message.change.parts.flatMap(({ changes }) => changes) : [];
+  return isCommit ? flatMap(message.change.parts, ({ changes }) => changes) : [];
 }
 
 /** The tuples, keys and ids of a message, besides the changes of a transaction. */

@@ -2,8 +2,10 @@
  * The reads of transactions that have not committed yet (protocol T1, Q8). The leader forgets a read as soon as
  * its answer changes. So a check is valid exactly while its read is here.
  */
+
 import { FieldOffsets, hash32, matching, type Template } from '@tuplet/proto';
 import type { CallUse, Charge } from '../../../base/call-memory.ts';
+import { flatMap } from '../../../base/collections.ts';
 import { DeadlineHeap } from '../../../base/deadline-heap.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
@@ -127,7 +129,7 @@ export class OpenReads implements RowObserver {
 
   /** Like `get`, for all reads of a part. Also notices the leases that have ended without an entry. */
   allOf(space: SpaceId, ids: readonly ReadId[]): OpenRead[] | undefined {
-    const found = ids.flatMap((id) => this.get(space, id) ?? []);
+    const found = flatMap(ids, (id) => this.get(space, id) ?? []);
     if (found.length < ids.length) return undefined;
     // A client can repeat a check.
     const reads = found.length > 1 ? [...new Set(found)] : found;
@@ -216,7 +218,7 @@ export class OpenReads implements RowObserver {
   }
 
   closeAll(space: SpaceId, ids: readonly ReadId[]): void {
-    for (const read of ids.flatMap((id) => this.get(space, id) ?? [])) this.close(read);
+    for (const read of flatMap(ids, (id) => this.get(space, id) ?? [])) this.close(read);
   }
 
   /** Call it when keys of the space mean something else, or it is dropped. */

@@ -6,6 +6,7 @@
  *            │                    │ busy, moved, no room, silent or wounded: ABORT, and perhaps another attempt
  *            └─ no others: COMMIT at once
  */
+import { flatMap, merge } from '../../../base/collections.ts';
 import { groupBy } from '../../../base/group-by.ts';
 import type { PartitionId } from '../../../base/ids.ts';
 import { agesPerMs } from '../../../base/limits.ts';
@@ -107,7 +108,7 @@ export class Coordinator {
 
   begin(sent: SentChange, asked: CommitChange): void {
     const change = sent.failure
-      ? { ...asked, parts: asked.parts.map((part) => ({ ...part, changes: [] })) }
+      ? merge(asked, { parts: asked.parts.map((part) => merge(part, { changes: [] })) })
       : numberWrites(this.#context, withoutOtherHolders(this.#context, asked));
     const { space, parts } = change;
     // The low digits keep the order of commits that were wounded in the same ms.
@@ -149,7 +150,7 @@ export class Coordinator {
       own,
       stage,
       missing: [...missing],
-      batch: change.isBatch ? parts.flatMap((part) => part.changes.map(() => 0)) : undefined,
+      batch: change.isBatch ? flatMap(parts, (part) => part.changes.map(() => 0)) : undefined,
       work: 0,
       net: { tuples: 0, bytes: 0 },
       prepared: undefined,
@@ -202,7 +203,7 @@ export class Coordinator {
 
   #prepareOwn(attempt: Attempt): void {
     const { changes, reads } = attempt.own;
-    attempt.own = { ...attempt.own, changes: [], reads: [] };
+    attempt.own = merge(attempt.own, { changes: [], reads: [] });
     this.#ask(attempt, [{ partition: this.#context.partition, changes, reads }]);
   }
 
@@ -324,9 +325,9 @@ export class Coordinator {
   #lostClaim({ change, missing }: Attempt): StoredRejection | undefined {
     if (missing.length === 0) return undefined;
     const misses = groupBy(missing, (position) => position);
-    for (const { position, action } of change.parts.flatMap(({ changes }) => changes))
+    for (const { position, action } of flatMap(change.parts, ({ changes }) => changes))
       if (action.kind === 'claim' && misses.get(position)?.length === action.holders)
-        return { ...rejected('claim-ended'), position };
+        return merge(rejected('claim-ended'), { position });
     return undefined;
   }
 
@@ -352,7 +353,9 @@ export class Coordinator {
     const { state, ports } = this.#context;
     const growth = growthOfEffects(state, footprint, own.isWork);
     const [tuples, bytes] = [growth.tuples + net.tuples, growth.bytes + net.bytes];
-    return ports.overQuota({ ...growth, tuples, bytes, writes: 1, isPart: true, isAdmitted: true });
+    return ports.overQuota(
+      merge(growth, { tuples, bytes, writes: 1, isPart: true, isAdmitted: true }),
+    );
   }
 
   #refuse(
@@ -376,7 +379,7 @@ export class Coordinator {
     else if (verdict.kind === 'moved') this.#changes.answer(sent, verdict);
     else
       this.#changes.awaitHolder(
-        { ...sent, busyIn: from },
+        merge(sent, { busyIn: from }),
         verdict.tuple,
         from === this.#context.partition ? undefined : pauseMs,
       );

@@ -1,5 +1,7 @@
 /** Keeps the increments of a commit from passing the waiters of their records (protocol Q3, Q6). */
+
 import { decodeValue, type Template } from '@tuplet/proto';
+import { flatMap, merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type {
   EarlierIncrement,
@@ -61,14 +63,16 @@ export class Increments {
       if (action.willWait) {
         if (!waiters.isPromised(visitor, row, request)) continue;
         const before = incrementsBefore(action, changes.slice(0, at));
-        return { ...mustWait(this.#context, space, action, before), position };
+        return merge(mustWait(this.#context, space, action, before), { position });
       }
       // As with `TryAcquire` of a fair semaphore.
       const isStrict = request.demand !== 0n && waitQueue.isStrict(row);
       if (isStrict && waiters.isKeptFrom(visitor, row, request.demand, true))
-        return { ...rejected('no-match'), position };
+        return merge(rejected('no-match'), { position });
       if (!waiters.hasRoom(visitor, row, request))
-        return [...reservations.countedOn(target)].find(aheadOf({ ...visitor, isQueued: true }));
+        return [...reservations.countedOn(target)].find(
+          aheadOf(merge(visitor, { isQueued: true })),
+        );
     }
     return undefined;
   }
@@ -107,14 +111,16 @@ interface Planned extends EarlierIncrement {
 
 /** The increments among these changes that could choose the same record as another one. */
 function incrementsBefore(later: IncrementAction, changes: readonly PartChange[]): Planned[] {
-  const fields = changes.flatMap(({ action }) => (action.kind === 'increment' ? action.field : []));
+  const fields = flatMap(changes, ({ action }) =>
+    action.kind === 'increment' ? action.field : [],
+  );
   const changed = [...new Set(fields)];
   const recordsOf = ({ template, field }: IncrementAction): Template =>
     withoutAmounts(template, field, changed);
   const wanted = recordsOf(later);
-  return changes.flatMap(({ action, target, position }) =>
+  return flatMap(changes, ({ action, target, position }) =>
     action.kind === 'increment' && target && mayOverlap(recordsOf(action), wanted)
-      ? { ...incrementOf(target, action), position }
+      ? merge(incrementOf(target, action), { position })
       : [],
   );
 }
@@ -127,7 +133,7 @@ function mustWait(
   earlier: readonly Planned[],
 ): StoredRejection {
   const isStrict = namesStrictTag(state, space, template);
-  const targets = earlier.flatMap(({ position, tuple }) => [position, tuple]);
+  const targets = flatMap(earlier, ({ position, tuple }) => [position, tuple]);
   return rejected('must-wait', ports.timestampMs(), Number(isStrict), ...targets);
 }
 

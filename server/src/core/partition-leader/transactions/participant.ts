@@ -2,6 +2,7 @@
  * The participant in two-phase commit: prepares parts, votes, and asks homes about unresolved intents (protocol T3, T5,
  * T10).
  */
+import { flatMap, merge } from '../../../base/collections.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import type { Prepare, Prepared, Verdict } from '../../../schema/gen/coordination.ts';
 import type { AttemptId, Intent } from '../../../schema/gen/log.ts';
@@ -83,7 +84,7 @@ export class Participant {
     const rejection = this.isPaused ? splitting : rejectionOfSpace(this.#context, space);
     if (state.family.layout > layout)
       this.#send({ kind: 'moved', layout: state.family.layout }, message);
-    else if (rejection !== undefined) this.#send({ ...rejection, kind: 'rejected' }, message);
+    else if (rejection !== undefined) this.#send(merge(rejection, { kind: 'rejected' }), message);
     else {
       const { changes, missing } = withoutMovedClaims(this.#context, space, part.changes);
       const { reads } = part;
@@ -177,7 +178,7 @@ export class Participant {
     else if (handed !== undefined) this.#vote(request, { kind: 'busy', tuple: handed });
     else {
       const { message, missing, work } = request;
-      const ids = message.isBatch && intent?.effects.flatMap(({ tuple }) => tuple ?? []);
+      const ids = message.isBatch && intent && flatMap(intent.effects, ({ tuple }) => tuple ?? []);
       const batch = ids ? { ids } : undefined;
       this.#vote(request, { kind: 'prepared', missing, batch, work, ...this.#growthOf(intent) });
     }

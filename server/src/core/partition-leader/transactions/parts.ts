@@ -3,6 +3,7 @@
  * changes are possible, and nothing is in its way (protocol T2, T4, T10, T11).
  */
 
+import { flatMap, merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { RequestedPart, Verdict } from '../../../schema/gen/coordination.ts';
 import type {
@@ -153,7 +154,7 @@ export class Parts {
     done: (outcome: Outcome) => void,
   ): void {
     const { locks, parked, openReads, state, amounts } = this.#context;
-    const slots = footprint.effects.flatMap(({ contents }) => contents?.slot ?? []);
+    const slots = flatMap(footprint.effects, ({ contents }) => contents?.slot ?? []);
     const prepared = command.kind === 'prepare' ? part.locked : [];
     const inFlight = amountsOf(part.changes, reserved);
     openReads.pin(reads, 1);
@@ -196,7 +197,7 @@ export class Parts {
     footprint: Footprint,
   ): RequestRejection | undefined {
     const growth = growthOfEffects(this.#context.state, footprint, isWork);
-    return rejectionOfGrowth(this.#context, { ...growth, isPart }, freed);
+    return rejectionOfGrowth(this.#context, merge(growth, { isPart }), freed);
   }
 
   conflict({ space, reads }: Pick<PartRequest, 'space' | 'reads'>): {
@@ -245,7 +246,7 @@ export class Parts {
     if (!this.#canStillTake(footprint, reads)) return this.conflict(request);
     const rejection = this.#checkGrowth(request, footprint);
     if (rejection !== undefined) return { kind: 'rejected', ...rejection };
-    const locked = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
+    const locked = flatMap(footprint.effects, ({ tuple }) => tuple ?? []);
     return {
       kind: 'ready',
       part: { space, changes: planned.changes, checks, locked },
@@ -306,7 +307,7 @@ export class Parts {
   ): boolean {
     const { parked, locks } = this.#context;
     const { age, busyEndMs, blockedEndMs } = request;
-    const changed = footprint.effects.flatMap(({ tuple }) => tuple ?? []);
+    const changed = flatMap(footprint.effects, ({ tuple }) => tuple ?? []);
     const first = this.#first;
     const blocker =
       (first && first.request.age < age && collide(first.footprint, footprint)
@@ -404,9 +405,9 @@ function checksOf(reads: readonly OpenRead[], since: Checks['since']): Checks | 
   if (reads.length === 0) return undefined;
   return {
     since,
-    tuples: [...new Set(reads.flatMap(({ set }) => set.tuples))],
-    absent: reads.flatMap(({ set }) => set.absent),
-    templates: [...new Set(reads.flatMap(({ set }) => set.templates))],
+    tuples: [...new Set(flatMap(reads, ({ set }) => set.tuples))],
+    absent: flatMap(reads, ({ set }) => set.absent),
+    templates: [...new Set(flatMap(reads, ({ set }) => set.templates))],
   };
 }
 

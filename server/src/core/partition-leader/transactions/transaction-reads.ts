@@ -1,6 +1,8 @@
 /** Answers the reads of a transaction as if its changes were made, and remembers what each one depends on. */
+
 import { FieldOffsets, hash32, keyOf, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
+import { flatMap, merge } from '../../../base/collections.ts';
 import {
   addedCounter,
   type CallId,
@@ -66,7 +68,7 @@ const reservedGuardsMax = 16;
 const buildPauseMs = 20;
 
 const offsets = new FieldOffsets();
-const nothing: ReadSet = { ...noScope, absent: [] };
+const nothing: ReadSet = merge(noScope, { absent: [] });
 
 /** A read on its way to an answer. */
 interface PendingRead {
@@ -127,7 +129,7 @@ export class TransactionReads {
       message,
       space,
       arrivalMs,
-      transaction: isInTurn ? { ...transaction, conflicts: 1 } : transaction,
+      transaction: isInTurn ? merge(transaction, { conflicts: 1 }) : transaction,
       visitor,
       reservation: undefined,
       isOver: false,
@@ -209,9 +211,9 @@ export class TransactionReads {
     const { intents, tuples: store } = this.#context.state;
     if (intents.count === 0) return [];
     return [
-      ...tuples.flatMap((tuple) => intents.changerOf(store.rowOf(tuple)) ?? []),
-      ...[...absentHashes].flatMap((key) => intents.changerOfKey(space, key) ?? []),
-      ...templates.flatMap((template) => intents.changersOf(space, template)),
+      ...flatMap(tuples, (tuple) => intents.changerOf(store.rowOf(tuple)) ?? []),
+      ...flatMap(absentHashes, (key) => intents.changerOfKey(space, key) ?? []),
+      ...flatMap(templates, (template) => intents.changersOf(space, template)),
     ];
   }
 
@@ -245,7 +247,7 @@ export class TransactionReads {
     if ('cause' in found) return found;
     const absent = found.filter(({ row }) => !this.#isPresent(row));
     return {
-      tuples: found.flatMap(({ row }) => (this.#isPresent(row) ? tuples.idOf(row) : [])),
+      tuples: flatMap(found, ({ row }) => (this.#isPresent(row) ? tuples.idOf(row) : [])),
       absent: absent.map(({ tagAndKey }) => tagAndKey.slice()),
       absentHashes: new Set(absent.map(({ key }) => hash32(key.bytes))),
       templates: [],
@@ -289,7 +291,7 @@ export class TransactionReads {
     // With an order, it must not get a later match instead.
     const filter = (row: Row): boolean =>
       order !== undefined || !canQueue || !this.#isMatch(row, template) || !isPromised(row);
-    this.#search(call, plan, { ...query, states, ...(canQueue && { filter }) }, (search) => {
+    this.#search(call, plan, merge(query, { states, ...(canQueue && { filter }) }), (search) => {
       const found = this.#first(query, [...search.rows(), ...changedMatches(plan, template)]);
       if (canQueue && found.every((seen) => typeof seen === 'number' && isPromised(seen))) {
         const shortage = this.#shortage(query, 0, 0);
@@ -381,7 +383,7 @@ export class TransactionReads {
     const key =
       procedure === undefined ? undefined : `${call.message.kind} ${callKey(call.from, procedure)}`;
     const kept = key === undefined ? undefined : this.#kept.get(key);
-    const search = kept ?? this.#context.searchFor({ ...query, filter });
+    const search = kept ?? this.#context.searchFor(merge(query, { filter }));
     const sliceBytes = limits.searchSliceRows * rowBytes;
     if (kept ? kept.resume(sliceBytes) : search.begin(sliceBytes)) {
       done(search);
@@ -413,7 +415,7 @@ export class TransactionReads {
   /** T8: writers must not wait for a long search. If they change its matches, the next attempt only catches up. */
   #reserveNothing(call: PendingRead): void {
     this.#unreserve(call);
-    call.transaction = { ...call.transaction, conflicts: 0 };
+    call.transaction = merge(call.transaction, { conflicts: 0 });
   }
 
   // Takes
@@ -455,7 +457,7 @@ export class TransactionReads {
 
   #finderFor({ visitor, transaction }: PendingRead, { min, max }: Query, plan: Plan): Finder {
     const { handsOver, isOnlyPartition } = transaction;
-    const gone = plan.drafts.flatMap(({ row, isTaken }) => (isTaken ? row : []));
+    const gone = flatMap(plan.drafts, ({ row, isTaken }) => (isTaken ? row : []));
     const reserved = new Set(visitor.waiter?.reservation?.scope.tuples);
     return new Finder(this.#context, {
       isAhead: aheadOf(visitor),
@@ -504,7 +506,7 @@ export class TransactionReads {
       lacks: template,
       isHeldBack: runnable.length < own.length || this.#mayHoldBack(query),
     };
-    const set = { ...this.#tuplesOf(found), templates, taken, ...lacking };
+    const set = merge(this.#tuplesOf(found), { templates, taken, ...lacking });
     // These tuples may hold back others, which its next read then finds.
     const { willWait, handsOver } = call.transaction;
     const mustWait = lacking && willWait && (handsOver || !lacking.isHeldBack || free.length === 0);
@@ -570,7 +572,7 @@ export class TransactionReads {
     const all: Seen[] = [...free.map((tuple) => state.tuples.rowOf(tuple)), ...own];
     if (order === undefined) {
       const isQueue = queues.plan(space, template) !== undefined;
-      const sorted = isQueue ? all : this.#first({ ...query, max: all.length }, all);
+      const sorted = isQueue ? all : this.#first(merge(query, { max: all.length }), all);
       if (template.ranked === undefined) return sorted.slice(0, max);
       return sorted
         .toSorted(
@@ -711,7 +713,7 @@ export class TransactionReads {
       return described(state, seen);
     }
     const bytes = bytesOf(seen);
-    if (seen.row !== noRow) return { ...described(state, seen.row), bytes };
+    if (seen.row !== noRow) return merge(described(state, seen.row), { bytes });
     const { revision } = state;
     const writtenAtMs = this.#context.ports.timestampMs();
     return {
@@ -727,10 +729,10 @@ export class TransactionReads {
 
   #tuplesOf(all: readonly Seen[]): ReadSet {
     const { tuples } = this.#context.state;
-    const ids = all.flatMap((seen) =>
+    const ids = flatMap(all, (seen) =>
       typeof seen === 'number' ? tuples.idOf(seen) : (seen.tuple ?? []),
     );
-    return { ...nothing, tuples: ids };
+    return merge(nothing, { tuples: ids });
   }
 
   /**
@@ -746,8 +748,8 @@ export class TransactionReads {
       this.#fail(call, describeRejection(rejected('conflict')));
       return;
     }
-    const guards = changes.flatMap(({ action }) => ('template' in action ? action.template : []));
-    const set = { ...found, templates: [...found.templates, ...guards] };
+    const guards = flatMap(changes, ({ action }) => ('template' in action ? action.template : []));
+    const set = merge(found, { templates: [...found.templates, ...guards] });
     if (!this.#end(call)) return;
     const read = openReads.open(space, set, readOnlyUser);
     if ((conflicts > 0 || takes) && guards.length <= reservedGuardsMax) {
@@ -755,7 +757,7 @@ export class TransactionReads {
       // The takes that have waited for the first reservation must also wait for this one.
       if (reservation !== undefined) next.serial = reservation.serial;
     }
-    this.#context.answer(from, message.call, { ...answer, read: openReads.idOf(read) });
+    this.#context.answer(from, message.call, merge(answer, { read: openReads.idOf(read) }));
   }
 
   /** T11. The tuples that a woken waiter takes move to this reservation, and return if the run fails. */
@@ -803,7 +805,7 @@ function findChoice(finder: Finder, query: Query, filter: RowFilter): Choice | u
   const free = finder.free(query, filter)?.tuples;
   if (free === undefined) return undefined;
   if (free.length === query.max) return { free, more: undefined };
-  const more = finder.free({ ...query, min: free.length + 1 }, filter);
+  const more = finder.free(merge(query, { min: free.length + 1 }), filter);
   return more && { free, more };
 }
 
@@ -814,7 +816,7 @@ function alternativeOf(seen: Seen, { template }: Query, plan: Plan): number {
 
 /** How many tuples a transaction has taken so far, by the counters of their reads. */
 function takesOf({ changes }: Reading): ReadonlyMap<number, number> {
-  const reads = changes.flatMap(({ action }) => (action.kind === 'take' && action.read) || []);
+  const reads = flatMap(changes, ({ action }) => (action.kind === 'take' && action.read) || []);
   return new Map(reads.map(({ counter, taken }) => [counter, taken]));
 }
 
@@ -823,7 +825,7 @@ function templateOf(message: Read | Count): Template {
 }
 
 function matchesOf(template: Template): ReadSet {
-  return { ...nothing, templates: [template] };
+  return merge(nothing, { templates: [template] });
 }
 
 /** The matches among the tuples that a transaction has added or changed. */
@@ -839,5 +841,5 @@ function bytesOf({ contents }: Draft): Uint8Array {
 
 function matchesIn(template: Template, states: Read['states'], failed = false): ReadSet {
   const hasStates = failed || untakenStates.some((state) => !states.includes(state));
-  return { ...matchesOf(template), hasStates };
+  return merge(matchesOf(template), { hasStates });
 }

@@ -1,4 +1,5 @@
 /** Confirms the reads of a transaction without changes, or lets it wait (protocol T7). */
+import { flatMap, merge } from '../../../base/collections.ts';
 import type { RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Validate } from '../../../schema/gen/coordination.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
@@ -46,9 +47,9 @@ export class Validations {
     const reads = message.reads.map((id) => {
       const read = openReads.get(space, id);
       // No read has the counter 0.
-      return read && read.readOnlyUser !== readOnlyUser ? { ...id, counter: 0 } : id;
+      return read && read.readOnlyUser !== readOnlyUser ? merge(id, { counter: 0 }) : id;
     });
-    return { ...message, reads };
+    return merge(message, { reads });
   }
 
   /**
@@ -103,6 +104,6 @@ function footprintOfReads(space: SpaceId, reads: readonly OpenRead[]): Footprint
     readTuples.push(...set.tuples);
     readKeys.push(...set.absentHashes);
   }
-  const templates = [...new Set(reads.flatMap(({ set }) => set.templates))];
+  const templates = [...new Set(flatMap(reads, ({ set }) => set.templates))];
   return { space, effects: [], changedKeys: [], readTuples, readKeys, templates };
 }

@@ -3,6 +3,7 @@
  * do. This makes retries idempotent: a resent message gets the stored result, and a late duplicate has no effect.
  */
 
+import { merge } from '../../../base/collections.ts';
 import type { PartitionId, RouterId, TupleId } from '../../../base/ids.ts';
 import { agesPerMs } from '../../../base/limits.ts';
 import type { Answer, Mutate, ToLeader } from '../../../schema/gen/coordination.ts';
@@ -192,7 +193,7 @@ export class Changes {
     const answer = (): void =>
       this.#context.answer(from, call, {
         kind: 'result',
-        result: { ...result, outboxMessages: [] },
+        result: merge(result, { outboxMessages: [] }),
       });
     if (!this.#outboxMessages.whenDelivered(result.outboxMessages, answer))
       this.#context.answer(from, call, { ...tooManyDeliveries, inDoubt: true });

@@ -1,5 +1,6 @@
 /** Finds the unlocked tuples that a take can get, and says whether locked ones would match, too. */
 
+import { merge } from '../../../base/collections.ts';
 import { counterOf, type SessionId, type TimestampMs, type TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
@@ -192,7 +193,7 @@ export class Finder {
       const found = this.#collect(query, walk, filter, better);
       if (found !== undefined || !(walk.lacksIndex || this.#known?.isStalled)) return found;
     }
-    return this.#first({ ...query, template }, filter, better);
+    return this.#first(merge(query, { template }), filter, better);
   }
 
   /** Finds the matches by age or in the query's order, without priorities, fairness and preferred alternatives. */

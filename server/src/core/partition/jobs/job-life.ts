@@ -13,6 +13,7 @@
 
 import { crashReason } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
+import { merge } from '../../../base/collections.ts';
 import type { SessionId, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type {
   ClaimKey,
@@ -68,7 +69,7 @@ const never = Number.POSITIVE_INFINITY;
 type WorkOutcome = Extract<JobOutcome, 'completed' | 'cancelled' | 'failed' | 'expired'>;
 
 function change({ jobs }: Pick<JobParts, 'jobs'>, row: Row, parts: Partial<Job>): void {
-  jobs.set(row, { ...jobs.of(row), ...parts });
+  jobs.set(row, merge(jobs.of(row), parts) as Job);
 }
 
 // Before a claim.
@@ -205,13 +206,15 @@ export function claimJob(
   state.definitions.countTake(row);
   tuples.rows.setRevision(row, state.revision);
   tuples.setState(row, 'claimed', endOf(claimedAtMs, timeoutMs));
-  jobs.set(row, {
-    ...job,
-    claim: { session, sequence, claimedAtMs, isDetached },
-    rules: options,
-    ending: job.ending && { ...job.ending, hasBegun: true },
-    attempts: state.finished.keeps(row) ? withAttempt(job, claimedAtMs, worker) : job.attempts,
-  });
+  jobs.set(
+    row,
+    merge(job, {
+      claim: { session, sequence, claimedAtMs, isDetached },
+      rules: options,
+      ending: job.ending && { ...job.ending, hasBegun: true },
+      attempts: state.finished.keeps(row) ? withAttempt(job, claimedAtMs, worker) : job.attempts,
+    }),
+  );
   state.eventLog.add('claimed', state, row);
 }
 

@@ -1,6 +1,7 @@
 /** What a partition knows about its ancestors and its children. */
 
 import { KeyedTags, keyOf, type Value } from '@tuplet/proto';
+import { flatMap } from '../../../base/collections.ts';
 import type { LogIndex, PartitionId, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { OutboxMessage } from '../../../schema/gen/log.ts';
 import type { KeyCut, Merge, Split } from '../../../schema/gen/map.ts';
@@ -127,7 +128,7 @@ export class Family {
 
   /** The splits between the keys of a tag. Empty if all its tuples are in one partition. */
   keyCutsOf(space: SpaceId, tag: Value): readonly KeyCut[] {
-    return this.splits.flatMap(({ cut: { keys } }) =>
+    return flatMap(this.splits, ({ cut: { keys } }) =>
       keys?.space === space && new KeyedTags(keys).hasTag(keyOf(tag)) ? keys : [],
     );
   }

@@ -1,5 +1,7 @@
 /** Applies the entries of transactions (protocol T2 to T5). */
+
 import { FieldOffsets, hash32 } from '@tuplet/proto';
+import { flatMap, merge } from '../../../base/collections.ts';
 import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type {
   AbortCommand,
@@ -91,7 +93,7 @@ export function decide(
   { attempt, space, partitions, layout }: AbortCommand,
   commits: boolean,
 ): OutboxMessagePlace[] {
-  return partitions.flatMap((partition) => {
+  return flatMap(partitions, (partition) => {
     const resolution = commits
       ? { attempt, commits, timestampMs: state.timestampMs }
       : { attempt, commits };
@@ -109,7 +111,7 @@ export function prepare(state: GridParts, { attempt, age, part }: PrepareCommand
   if (planned === undefined) return false;
   countTakes(state, planned.effects);
   const effects = planned.effects.map((effect) => prepareEffect(state, part.space, effect));
-  state.intents.add({ ...planned, attempt, age, effects });
+  state.intents.add(merge(planned, { attempt, age, effects }));
   return true;
 }
 
@@ -122,11 +124,12 @@ function prepareEffect(state: GridParts, space: SpaceId, effect: Effect): Effect
   return {
     kind,
     tuple: isNew ? prepareTuple(state, space, contents) : effect.tuple,
-    contents: contents && {
-      ...contents,
-      bytes: isNew ? noBytes : contents.bytes.slice(),
-      original: original && { ...original, steps: original.steps.map(copyOfStep) },
-    },
+    contents:
+      contents &&
+      merge(contents, {
+        bytes: isNew ? noBytes : contents.bytes.slice(),
+        original: original && merge(original, { steps: original.steps.map(copyOfStep) }),
+      }),
     delayMsMax,
     removesLease,
     isTaken,
@@ -185,7 +188,7 @@ export function footprintOf(
   checks: Checks | undefined,
 ): Footprint {
   const { tuples: readTuples = none, absent = none, templates = none } = checks ?? {};
-  const readKeys = absent.flatMap((each) => {
+  const readKeys = flatMap(absent, (each) => {
     const key = encodeKey(state, space, each);
     return 'cause' in key ? [] : hash32(key.bytes);
   });
@@ -226,7 +229,7 @@ export function postponeDeadlines(state: GridParts, lastMs: TimestampMs): void {
   const isLeaseOver = (row: Row): boolean =>
     rows.leaseEndMs(row) <= timestampMs && !rows.isHeld(row);
   const all = intents.all();
-  const due = all.flatMap(namedTuples).map((id) => tuples.rowOf(id));
+  const due = flatMap(all, namedTuples).map((id) => tuples.rowOf(id));
   if (all.some(({ templates }) => templates.length > 0))
     tuples.deadlines.visit(timestampMs, (row) => {
       const hasEnded = isLeaseOver(row) || rows.isClaimed(row);
@@ -246,5 +249,5 @@ export function postponeDeadlines(state: GridParts, lastMs: TimestampMs): void {
 }
 
 function namedTuples({ effects, readTuples }: Intent): Intent['readTuples'] {
-  return [...effects.flatMap(({ tuple }) => tuple ?? []), ...readTuples];
+  return [...flatMap(effects, ({ tuple }) => tuple ?? []), ...readTuples];
 }

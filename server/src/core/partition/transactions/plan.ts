@@ -2,6 +2,7 @@
  * Works out what the changes of a transaction do to the tuples of a partition, without changing anything. The leader
  * plans to decide and to serve reads, and each replica plans again when it applies the entry (protocol L3).
  */
+
 import {
   equalBytes,
   FieldOffsets,
@@ -13,6 +14,7 @@ import {
   type Template,
 } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
+import { merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
 import type {
@@ -140,7 +142,7 @@ export class Plan {
   add(change: PartChange): Obstacle | undefined {
     const obstacle = this.#add(change);
     if (obstacle?.kind !== 'veto') return obstacle;
-    return veto({ ...obstacle.rejection, position: change.position });
+    return veto(merge(obstacle.rejection, { position: change.position }));
   }
 
   #add(change: PartChange): Obstacle | undefined {
@@ -246,7 +248,7 @@ export class Plan {
     // It keeps the times that an earlier change has set.
     const earlier = draft.contents;
     const leaseMs = put.removesLease ? undefined : (put.tuple.leaseMs ?? earlier?.leaseMs);
-    const tuple = earlier ? { ...put.tuple, leaseMs, delayMs: earlier.delayMs } : put.tuple;
+    const tuple = earlier ? merge(put.tuple, { leaseMs, delayMs: earlier.delayMs }) : put.tuple;
     if (put.removesLease) draft.removesLease = true;
     const obstacle = this.#claimedByOther(draft) ?? this.#leaving(draft);
     return obstacle ?? this.#replace(key, draft, 'put', tuple);
@@ -298,10 +300,7 @@ export class Plan {
     if ('cause' in changed) return veto(changed);
     if (changesKey(this.#state, this.#space, old, changed.bytes))
       return veto(rejected('other-key'));
-    const next = {
-      ...(contents ?? { slot: tuples.rows.slot(row), leaseMs: undefined }),
-      ...changed,
-    };
+    const next = merge(contents ?? { slot: tuples.rows.slot(row), leaseMs: undefined }, changed);
     const kind = action.kind === 'update' ? 'put' : 'increment';
     return this.#claimedByOther(draft) ?? this.#set(draft, kind, next);
   }
@@ -382,7 +381,7 @@ export class Plan {
     matching.bytes += bytes.length;
     return bytes.length > limits.tupleBytesMax
       ? veto(rejected('kept-too-large', bytes.length, limits.tupleBytesMax))
-      : this.#set(draft, kind, { ...tuple, bytes });
+      : this.#set(draft, kind, merge(tuple, { bytes }));
   }
 
   /** Gives a draft new contents. What earlier changes have done to its job stays. */

@@ -1,6 +1,8 @@
 /** Checks the changes of a transaction, and divides them and its reads among their partitions. */
+
 import { canonicalValue, decodeValue, isProblem, numberOf, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
+import { merge } from '../../../base/collections.ts';
 import { addedCounter, counterOf, type PartitionId, type TupleId } from '../../../base/ids.ts';
 import { numberBytesMax } from '../../../core/partition/grid/increment.ts';
 import type { RequestedPart } from '../../../schema/gen/coordination.ts';
@@ -88,7 +90,7 @@ function place(
       const placed = space.place(change.tuple, `${field}.${change.kind}.tuple`);
       return isFailure(placed)
         ? placed
-        : [{ partition: placed.partition, action: { ...change, tuple: placed.tuple } }];
+        : [{ partition: placed.partition, action: merge(change, { tuple: placed.tuple }) }];
     }
     case 'delete': {
       const key = space.canonical(change.tag, change.key);
@@ -102,7 +104,7 @@ function place(
       return placeUpdate(space, change, `${field}.update`);
     case 'cancel': {
       if (counterOf(change.job) >= addedCounter)
-        return { ...describeRejection(rejected('cancels-own')), field };
+        return merge(describeRejection(rejected('cancels-own')), { field });
       const holders = space.holdersOfTuple(change.job, `${field}.cancel.tuple_id`);
       return isFailure(holders)
         ? holders
@@ -179,7 +181,7 @@ function placeGuard(
   const target = space.target(template.slice(), `${path}.template`);
   if (isFailure(target)) return target;
   if (target.slot === undefined)
-    return { ...describeRejection(rejected('open-key')), field: `${path}.template` };
+    return merge(describeRejection(rejected('open-key')), { field: `${path}.template` });
   const partition = present(target.partitions[0], 'a pinned template must have a partition');
   return { partition, template: target.template };
 }

@@ -1,5 +1,7 @@
 /** What a get, a read or a count does in addition if it belongs to a transaction (protocol T1). */
+
 import type { Template } from '@tuplet/proto';
+import { merge } from '../../../base/collections.ts';
 import { groupBy } from '../../../base/group-by.ts';
 import type { CallId, PartitionId, Slot, SpaceId, TupleId } from '../../../base/ids.ts';
 import { neededMax } from '../../../base/limits.ts';
@@ -89,7 +91,7 @@ export class TransactionRead {
   readingIn(partition: PartitionId): Reading {
     const { changes = [], reads } = this.#parts.find((part) => part.partition === partition) ?? {};
     const relevant = changes.filter((change) => this.#canAffect(change));
-    return { ...this.#reading, changes: relevant, ...(reads?.length && { earlier: reads }) };
+    return merge(this.#reading, { changes: relevant, ...(reads?.length && { earlier: reads }) });
   }
 
   /** A read depends on all that the increments and updates before it can change, so it only gets those that matter. */
@@ -118,10 +120,11 @@ export class TransactionRead {
     const final: Answer =
       answer.kind === 'nothing' ? { kind: 'found', tuples: [], delivery: undefined } : answer;
     const found = new Set(final.kind === 'found' ? final.tuples.map(({ id }) => id) : []);
-    const all = this.#answers.map(({ read, tuples }) => ({
-      ...read,
-      taken: tuples.filter((id) => found.has(id)).length,
-    }));
+    const all = this.#answers.map(({ read, tuples }) =>
+      merge(read, {
+        taken: tuples.filter((id) => found.has(id)).length,
+      }),
+    );
     const place = final.kind === 'found' ? this.#placeAfter(ports, call, final) : undefined;
     if (place !== undefined) {
       endReads(ports, call, this.#space.id, all);
@@ -142,10 +145,9 @@ export class TransactionRead {
     const unused = all.filter(({ taken }) => taken === 0).map(({ partition }) => partition);
     if (found.size > 0 && last && last.need.template === awaited?.template)
       leave(ports, call, this.#space, last, unused);
-    return {
-      ...final,
-      reads: all.filter(isNeeded).map((read) => (takes ? read : { ...read, taken: 0 })),
-    };
+    return merge(final, {
+      reads: all.filter(isNeeded).map((read) => (takes ? read : merge(read, { taken: 0 }))),
+    });
   }
 
   /** The place with which the transaction must wait. Undefined if it has enough, or must wait for a change. */

@@ -1,3 +1,4 @@
+import { merge } from '../../../base/collections.ts';
 import { groupBy } from '../../../base/group-by.ts';
 import type { CallId, PartitionId } from '../../../base/ids.ts';
 import type { FromLeader, ToLeader, Validate } from '../../../schema/gen/coordination.ts';
@@ -47,7 +48,7 @@ export class ValidateCall extends SearchCall {
     // A procedure searches once more by itself.
     else if (isProcedure) this.end(unchanged);
     else {
-      this.query = { ...this.query, waits: false };
+      this.query = merge(this.query, { waits: false });
       this.start();
     }
   }
