@@ -42,6 +42,14 @@ test('a tuple keeps its trace in all states, and does not look like a job [5.30]
   await first.fail('no luck', { retry: false });
   t.is(await space.jobs.redrive(job), 1);
   await (await space.claim(job)).release();
+  const last = await space.claim(job);
+  t.deepEqual(metaOf(last.tuple)?.trace, given);
+  await last.complete();
+  await bare.call(methods.write, {
+    space: jobs,
+    items: [{ tuple: tuple('job', 2) }],
+    trace: given,
+  });
   t.deepEqual(metaOf(await space.take(job))?.trace, given);
   await space.write(['job', 3]);
   t.is(metaOf(await space.take(job))?.trace, undefined);
