@@ -14,6 +14,7 @@ import { type OwnTransaction, readsOf } from './own-transaction.ts';
 export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
   const { template, max, min, order, claim } = request;
   const search = { space: own.space, template, max, min, waitMs: 0, order, takes: true, claim };
+  const beganMs = own.nowMs - (request.waitedMs ?? 0);
   for (;;) {
     // The last search must not pass over a match that an earlier waiter may still leave.
     const willWait = own.waitMs > 0;
@@ -23,8 +24,8 @@ export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
     if (chosen.kind !== 'found') {
       if (!isConflict(chosen)) return chosen;
     } else if (chosen.place !== undefined) {
-      // The call may have waited in one partition until that split.
-      const waitedMs = own.place ? 0 : Math.floor(request.waitedMs ?? 0);
+      // The call may have waited in one partition until that split, and its search for a locked tuple.
+      const waitedMs = own.place ? 0 : Math.floor(own.nowMs - beganMs);
       own.place = { ...chosen.place, sinceMs: chosen.place.sinceMs - waitedMs };
       const end = yield* perform(own.watch([]));
       if (!isConflict(end)) return end;
