@@ -25,12 +25,12 @@ class SpaceTest extends ServerTestBase {
 
   @Test
   void aPutCanRemoveALease() throws Exception {
-    space.define(Definition.of("held").key("1").unique());
-    space.put(Write.of(Tuple.of("held", 1)).lease(SHORT));
-    space.put(Write.of(Tuple.of("held", 1)).lease(Write.FOREVER));
-    space.put(Write.of(Tuple.of("held", 2)).lease(SHORT));
+    space.define(Definition.of("sold").key("1").unique());
+    space.put(Write.of(Tuple.of("sold", 1)).lease(SHORT));
+    space.put(Write.of(Tuple.of("sold", 1)).lease(Write.FOREVER));
+    space.put(Write.of(Tuple.of("sold", 2)).lease(SHORT));
     until(
-        () -> space.readMany(Template.of("held", Long.class)).equals(List.of(Tuple.of("held", 1))));
+        () -> space.readMany(Template.of("sold", Long.class)).equals(List.of(Tuple.of("sold", 1))));
   }
 
   @Test
