@@ -159,12 +159,12 @@ export class PartitionState implements PartitionParts {
     this.intents = new Intents(this.tuples);
     this.jobs = new JobTable(this.tuples.rows);
     this.tuples.contents = {
-      added: (row, isLoaded) => {
-        this.definitions.added(row, isLoaded);
+      added: (row, isLoaded, edited) => {
+        this.definitions.added(row, isLoaded, edited);
         this.preparation?.added(row);
       },
-      removed: (row) => {
-        this.definitions.removed(row);
+      removed: (row, edited) => {
+        this.definitions.removed(row, edited);
         this.preparation?.removed(row);
       },
     };

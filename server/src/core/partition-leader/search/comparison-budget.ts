@@ -22,6 +22,8 @@ export function beginWork({ comparedBytesMax }: StateLimits): void {
  * A row costs as much as comparing this many bytes, in addition to those that its template reads.
  */
 export const rowBytes = 64;
+/** The same for a row that is passed over without a comparison. */
+export const skippedRowBytes: number = rowBytes / 8;
 
 /** Looking up a key, or planning a change, costs as much as comparing this many bytes. */
 export const lookupBytes = 256;

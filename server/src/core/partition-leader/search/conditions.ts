@@ -87,6 +87,13 @@ function isBounded(matcher: CompiledMatcher): boolean {
   return matcher.kind === 'prefix';
 }
 
+/** The stored tag of all matches, if there is only one. */
+export function fixedTag([first]: readonly Equality[]): Run | undefined {
+  return first !== undefined && first.path === fieldPaths[0] && 'bytes' in first.values
+    ? first.values
+    : undefined;
+}
+
 /** The hashes that the matches have in an index. All its fields must be fixed. */
 export function hashesFor(equalities: readonly Equality[], { fields, salt }: TupleIndex): number[] {
   const hashes: number[] = [];

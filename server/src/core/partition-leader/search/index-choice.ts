@@ -1,9 +1,10 @@
 /** Chooses indexes for one search, and charges the work that it wastes to those that are missing. */
 import { type FieldPath, matching } from '@tuplet/proto';
+import { merge } from '../../../base/collections.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { TupleIndex } from '../../partition/store/tuple-index.ts';
 import { rowBytes } from './comparison-budget.ts';
-import { type Equality, hashesFor } from './conditions.ts';
+import { type Equality, fixedTag, hashesFor } from './conditions.ts';
 import type { Indexes } from './indexes.ts';
 import { type IndexShape, type Scope, updateBytes } from './live-index.ts';
 import { type IndexAccount, serves } from './space-indexes.ts';
@@ -29,10 +30,13 @@ export class IndexChoice {
     this.#counted = isResumed ? undefined : [];
   }
 
-  /** The complete index of exactly these fields. If there is none, `charge` asks for it. */
+  /** The complete index of exactly these fields. If there is none, `charge` asks for one that has only their tag. */
   exact(equalities: readonly Equality[], sortedBy?: FieldPath): TupleIndex | undefined {
     const shape = this.#shape(equalities, sortedBy);
-    const index = this.#use(this.#indexes.of(this.#space).find(shape));
+    const own = this.#indexes.of(this.#space);
+    const index =
+      this.#use(own.find(shape)) ??
+      (shape.tag && this.#useIfBuilt(own.find(merge(shape, { tag: undefined }))));
     if (index !== undefined) return index;
     if (!this.#missing.some((each) => serves(each, shape) && serves(shape, each)))
       this.#missing.push(shape);
@@ -74,7 +78,15 @@ export class IndexChoice {
     return account?.live?.isComplete ? account.live.index : undefined;
   }
 
+  #useIfBuilt(account: IndexAccount | undefined): TupleIndex | undefined {
+    return account?.live && this.#use(account);
+  }
+
   #shape(equalities: readonly Equality[], sortedBy: FieldPath | undefined): IndexShape {
-    return { scope: this.#scope, fields: equalities.map(({ path }) => path), sortedBy };
+    const scope = this.#scope;
+    const stored = fixedTag(equalities);
+    const found = stored && scope.tuples.tags.find(this.#space, stored);
+    const tag = typeof found === 'object' ? found : undefined;
+    return { scope, tag, fields: equalities.map(({ path }) => path), sortedBy };
   }
 }

@@ -1,10 +1,12 @@
 /** The indexes of a partition's leader. Its spaces share only the time for building and updating them. */
 import { matching } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
+import type { TupleState } from '../../../schema/gen/results.ts';
+import type { FieldMask } from '../../partition/store/field-mask.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { type LiveIndex, updateBytes } from './live-index.ts';
-import { type IndexHost, SpaceIndexes } from './space-indexes.ts';
+import { type IndexHost, type RowChange, SpaceIndexes } from './space-indexes.ts';
 
 /** How many small rows are added to indexes in one step. This can happen twice per turn and partition. */
 const sliceRows = 500;
@@ -92,22 +94,22 @@ export class Indexes implements RowObserver {
     }
   }
 
-  changed(row: Row): void {
-    this.#update(row, false);
+  changed(row: Row, from?: TupleState, edited?: FieldMask): void {
+    this.#update(row, { isRemoved: false, from, edited });
   }
 
-  removed(row: Row): void {
-    this.#update(row, true);
+  removed(row: Row, edited?: FieldMask): void {
+    this.#update(row, { isRemoved: true, from: undefined, edited });
   }
 
-  #update(row: Row, isRemoved: boolean): void {
+  #update(row: Row, change: RowChange): void {
     const { tuples, appliedIndex, limits } = this.#host.state;
     const own = this.#spaces.get(tuples.rows.space(row));
     if (own === undefined) return;
     if (this.#entry !== appliedIndex) this.#upkeepBytes = 0;
     this.#entry = appliedIndex;
     const { bytes } = matching;
-    own.update(row, isRemoved, bytes + limits.indexUpkeepBytesMax - this.#upkeepBytes);
+    own.update(row, change, bytes + limits.indexUpkeepBytesMax - this.#upkeepBytes);
     this.#upkeepBytes += matching.bytes - bytes;
     // Upkeep has its own limit, and must not use up that for comparing the tuple with waiting calls.
     matching.bytes = bytes;

@@ -1,10 +1,12 @@
 /** An index that is built in slices while its tuples change, and catches up in slices after a burst of changes. */
 import { type FieldPath, matching } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
+import type { TupleState } from '../../../schema/gen/results.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { CountedTag } from '../../partition/store/tag-counts.ts';
 import { type OldTuple, TupleIndex } from '../../partition/store/tuple-index.ts';
 import { type TupleStore, totalOf } from '../../partition/store/tuple-store.ts';
-import { rowBytes } from './comparison-budget.ts';
+import { rowBytes, skippedRowBytes } from './comparison-budget.ts';
 
 /** Adding or removing a row costs as much as comparing this many bytes, in addition to its keys. */
 export const updateBytes: number = 6 * rowBytes;
@@ -23,8 +25,13 @@ export class Scope {
     return !this.#isReadyOnly || this.tuples.rows.isReady(row);
   }
 
-  count(space: SpaceId): number {
-    const counts = this.tuples.counts(space);
+  hasState(state: TupleState): boolean {
+    return !this.#isReadyOnly || state === 'ready';
+  }
+
+  /** The number of its tuples in a space, or of those with a tag. */
+  count(space: SpaceId, tag?: CountedTag): number {
+    const counts = tag?.counts ?? this.tuples.counts(space);
     return this.#isReadyOnly ? counts.ready : totalOf(counts);
   }
 
@@ -42,6 +49,8 @@ export class Scope {
 /** What identifies an index within its space. */
 export interface IndexShape {
   readonly scope: Scope;
+  /** The tag of its tuples. Undefined: any. */
+  readonly tag: CountedTag | undefined;
   /** The fields that a template must fix. */
   readonly fields: readonly FieldPath[];
   /** Undefined: by age. */
@@ -53,6 +62,7 @@ export class LiveIndex {
   /** The work of keeping it up to date since a search last used it (see `matching`). */
   upkeepBytes = 0;
   readonly #scope: Scope;
+  readonly #tag: CountedTag | undefined;
   /** This row and all newer ones are missing. `noRow` if the index has reached the newest. */
   #next: Row;
   /** Older rows that are missing. */
@@ -61,9 +71,10 @@ export class LiveIndex {
   #idMax = 0;
   #wasComplete = false;
 
-  constructor(space: SpaceId, { scope, fields, sortedBy }: IndexShape) {
+  constructor(space: SpaceId, { scope, tag, fields, sortedBy }: IndexShape) {
     this.index = new TupleIndex(scope.tuples, fields, sortedBy);
     this.#scope = scope;
+    this.#tag = tag;
     this.#next = scope.oldest(space);
   }
 
@@ -89,9 +100,20 @@ export class LiveIndex {
       this.#add(row);
     }
     for (; this.#next !== noRow && matching.bytes < end; this.#next = this.#scope.after(this.#next))
-      this.#add(this.#next);
+      if (this.covers(this.#next)) this.#add(this.#next);
+      else matching.bytes += skippedRowBytes;
     if (this.#wasComplete) this.upkeepBytes += matching.bytes - begin;
     this.#wasComplete ||= this.isComplete;
+  }
+
+  /** Whether a row has the tag of this index. */
+  covers(row: Row): boolean {
+    return this.#tag === undefined || this.#scope.tuples.tags.ofRow(row) === this.#tag;
+  }
+
+  /** Call it when a row of any tag leaves the scope. */
+  skip(row: Row): void {
+    if (this.#next === row) this.#next = this.#scope.after(row);
   }
 
   /** Adds a row now, or leaves that to `build`. */
@@ -105,7 +127,7 @@ export class LiveIndex {
 
   /** Removes a row now, or leaves that to `build`. For `copy`, see `TupleIndex.removeLater`. */
   delete(row: Row, hasTime: boolean, copy: () => OldTuple): void {
-    if (this.#next === row) this.#next = this.#scope.after(row);
+    this.skip(row);
     if (this.#scope.tuples.rows.id(row) > this.#idMax) return;
     this.#postponed.delete(row);
     if (hasTime) this.#remove(row);

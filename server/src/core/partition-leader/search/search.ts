@@ -9,7 +9,7 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import { numberIn, numberInScanned } from '../../partition/store/numbers.ts';
 import { comparePositions } from '../../partition/store/order.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
-import { rowBytes, work } from './comparison-budget.ts';
+import { rowBytes, skippedRowBytes, work } from './comparison-budget.ts';
 import { FirstMatches } from './first-matches.ts';
 import type { IndexChoice } from './index-choice.ts';
 import type { SlicedSearch } from './searches.ts';
@@ -18,8 +18,6 @@ import type { Candidates, RowFilter } from './walk.ts';
 
 /** A search is costly if its rows cost this many times as much as small ones. */
 const costlyShare = 16;
-/** A row that is not compared costs as much as comparing this many bytes. */
-const skippedRowBytes = rowBytes / 8;
 /** With an index, `begin` can read this many slices, because most of these rows match. */
 const indexedSlices = 16;
 

@@ -6,7 +6,9 @@
  */
 import { isSamePath, matching } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
+import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import type { FieldMask } from '../../partition/store/field-mask.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { OldTuple } from '../../partition/store/tuple-index.ts';
 import { totalOf } from '../../partition/store/tuple-store.ts';
@@ -40,8 +42,11 @@ const memoryFactor = 4;
 const memoryBytesMin = 1_048_576;
 /** A space can have this many indexes whatever their size, so that takes can empty a full node. */
 const indexesMin = 2;
-/** A write updates each index of its space, so readers must not be able to add any number of small ones. */
-const indexesMax = 64;
+/**
+ * Readers must not be able to add any number of small indexes. A write updates those of its tag, and those without a
+ * tag, which count as one more tag.
+ */
+const indexesMax = { tag: 64, space: 256 };
 
 /** What the indexes need to know about their leader. */
 export interface IndexHost {
@@ -73,10 +78,18 @@ export interface IndexAccount extends IndexShape {
   wantedMs: number;
 }
 
+/** What has happened to a row. See RowObserver. */
+export interface RowChange {
+  readonly isRemoved: boolean;
+  readonly from: TupleState | undefined;
+  readonly edited: FieldMask | undefined;
+}
+
 /** Whether an index can answer the searches that want another one, which may fix more fields. */
 export function serves(own: IndexShape, wanted: IndexShape): boolean {
   return (
     own.scope === wanted.scope &&
+    (own.tag === undefined || own.tag === wanted.tag) &&
     isSamePath(own.sortedBy, wanted.sortedBy) &&
     own.fields.every((field) => wanted.fields.some((other) => isSamePath(field, other)))
   );
@@ -105,8 +118,10 @@ export class SpaceIndexes {
   }
 
   find(shape: IndexShape): IndexAccount | undefined {
-    const { length } = shape.fields;
-    return this.#accounts.find((each) => each.fields.length === length && serves(each, shape));
+    const { tag, fields } = shape;
+    return this.#accounts.find(
+      (each) => each.tag === tag && each.fields.length === fields.length && serves(each, shape),
+    );
   }
 
   /** Counts a search that uses an index, or wants to. A use saves what an average miss has wasted. */
@@ -153,9 +168,10 @@ export class SpaceIndexes {
 
   /** Evicts the least valuable indexes, if the new one needs their room and is worth it. */
   #makeRoom(account: IndexAccount): boolean {
-    const kept = this.#built.toSorted(byWorth);
-    const bytesMax = this.#shared.canGrow ? this.#bytesMax : this.#sizeOf(kept);
-    const victims: IndexAccount[] = [];
+    const bytesMax = this.#shared.canGrow ? this.#bytesMax : this.#sizeOf(this.#built);
+    const ranked = this.#built.toSorted(byWorth);
+    const victims = ranked.filter(({ tag }) => tag === account.tag).slice(indexesMax.tag - 1);
+    const kept = ranked.filter((each) => !victims.includes(each));
     while (!this.#fit([...kept, account], bytesMax)) victims.push(...kept.splice(-1));
     const lost = victims.reduce((sum, { worth }) => sum + worth, 0);
     if (victims.length > 0 && account.worth < evictionFactor * lost + buildScans) return false;
@@ -164,24 +180,31 @@ export class SpaceIndexes {
   }
 
   /** Updates the indexes for a tuple that has changed or will be removed. Postpones the work after `end`. */
-  update(row: Row, isRemoved: boolean, end: number): void {
+  update(row: Row, { isRemoved, from, edited }: RowChange, end: number): void {
     let old: OldTuple | undefined;
     const copy = (): OldTuple => {
       old ??= this.#host.state.tuples.kept(row);
       return old;
     };
     for (const account of this.#built) {
-      const { scope } = account;
+      const { scope, tag } = account;
       const live = account.live as LiveIndex;
+      const wasIn = from === undefined ? isRemoved && scope.has(row) : scope.hasState(from);
+      const isIn = !isRemoved && scope.has(row);
+      if (wasIn === isIn || !live.index.isAffectedBy(edited)) continue;
+      if (!live.covers(row)) {
+        if (wasIn) live.skip(row);
+        continue;
+      }
       const begin = matching.bytes;
       const hasTime = begin < end;
-      if (isRemoved && !scope.has(row)) continue;
-      if (isRemoved || !scope.has(row)) live.delete(row, hasTime, copy);
-      else live.insert(row, hasTime);
+      if (isIn) live.insert(row, hasTime);
+      else live.delete(row, hasTime, copy);
       live.upkeepBytes += matching.bytes - begin;
       if (hasTime) continue;
       this.#shared.builds.add(live);
-      if (live.backlog > backlogRows + backlogShare * scope.count(this.#space)) this.#drop(account);
+      if (live.backlog > backlogRows + backlogShare * scope.count(this.#space, tag))
+        this.#drop(account);
     }
   }
 
@@ -209,18 +232,18 @@ export class SpaceIndexes {
 
   #fit(accounts: readonly IndexAccount[], bytesMax: number): boolean {
     if (accounts.length <= indexesMin) return true;
-    if (accounts.length > indexesMax) return false;
+    if (accounts.length > indexesMax.space) return false;
     return this.#sizeOf(accounts) <= Math.max(memoryBytesMin, bytesMax);
   }
 
-  /** The memory of some indexes when they are complete, in bytes. Those of one scope have about the same size. */
+  /** The memory of some indexes when they are complete, in bytes. Those of one tag have about the same size. */
   #sizeOf(accounts: readonly IndexAccount[]): number {
-    const largest = new Map<IndexShape['scope'], number>();
-    for (const { scope, live } of this.#built)
-      largest.set(scope, Math.max(largest.get(scope) ?? 0, live?.index.bytes ?? 0));
+    const largest = new Map<object, number>();
+    for (const { scope, tag = scope, live } of this.#built)
+      largest.set(tag, Math.max(largest.get(tag) ?? 0, live?.index.bytes ?? 0));
     let bytes = 0;
-    for (const { scope } of accounts)
-      bytes += Math.max(largest.get(scope) ?? 0, scope.count(this.#space) * entryBytes);
+    for (const { scope, tag } of accounts)
+      bytes += Math.max(largest.get(tag ?? scope) ?? 0, scope.count(this.#space, tag) * entryBytes);
     return bytes;
   }
 

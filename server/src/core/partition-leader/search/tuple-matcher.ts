@@ -146,6 +146,7 @@ export class TupleMatcher {
     let first: TupleIndex | undefined;
     let conditions: Conditions | undefined;
     for (const pattern of alternatives) {
+      if (this.#hasUnusedTag(space, pattern)) continue;
       conditions = conditionsOf(pattern);
       const index = this.#indexFor(space, pattern, conditions, choice);
       first = index && (first ?? index);
@@ -153,8 +154,9 @@ export class TupleMatcher {
       for (const hash of hashesFor(conditions.equalities, index))
         chains.push({ cursor: index.seek(hash, after), hash });
     }
+    if (conditions === undefined) return listed([]);
     const candidates = first === undefined ? this.#all(space, after) : this.#merged(chains, first);
-    if (!conditions?.ranges.length || alternatives.length > 1) return candidates;
+    if (conditions.ranges.length === 0 || alternatives.length > 1) return candidates;
     return this.#withRange(candidates, conditions, choice);
   }
 
@@ -188,6 +190,11 @@ export class TupleMatcher {
       equalities.some(({ path }) => isSamePath(path, own)),
     );
     return hasKey && others.every((each) => each === unique) ? unique : undefined;
+  }
+
+  /** Whether no tuple has the tag of an alternative. A worker that waits for it must not cause an index of all tags. */
+  #hasUnusedTag(space: SpaceId, { matchers: [tag] }: CompiledPattern): boolean {
+    return tag?.kind === 'actual' && this.#state.tuples.tags.find(space, tag) === 'unused';
   }
 
   /** Whether a space has so few tuples with other tags that building an index of the tag would save nothing. */

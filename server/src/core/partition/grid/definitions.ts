@@ -21,6 +21,7 @@ import type { Definition, Limit } from '../../../schema/gen/log.ts';
 import type { KeyCut } from '../../../schema/gen/map.ts';
 import type { DefinitionItem, TakesUntil } from '../../../schema/gen/snapshot.ts';
 import type { JobCounter, JobParts } from '../jobs/job-parts.ts';
+import type { FieldMask } from '../store/field-mask.ts';
 import type { Row } from '../store/rows.ts';
 import type { ContentObserver } from '../store/tuple-store.ts';
 import { ByTag } from './by-tag.ts';
@@ -176,18 +177,19 @@ export class Definitions implements ContentObserver, JobCounter {
 
   // Unique keys.
 
-  added(row: Row, isLoaded: boolean): void {
+  added(row: Row, isLoaded: boolean, edited?: FieldMask): void {
     const { tuples } = this.#state;
     const index = this.ofRow(row)?.keys?.index;
-    if (index === undefined) return;
+    if (!index?.isAffectedBy(edited)) return;
     // While a snapshot is loaded, its files may not be readable yet.
     if (!tuples.canSpill(row)) index.add(row);
     else if (isLoaded) index.add(row, tuples.rows.keyHash(row));
     else tuples.rows.setKeyHash(row, index.add(row));
   }
 
-  removed(row: Row): void {
-    this.ofRow(row)?.keys?.index.remove(row);
+  removed(row: Row, edited?: FieldMask): void {
+    const index = this.ofRow(row)?.keys?.index;
+    if (index?.isAffectedBy(edited)) index.remove(row);
   }
 
   // Records and jobs.

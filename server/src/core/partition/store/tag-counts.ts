@@ -68,6 +68,11 @@ class Tag {
   }
 }
 
+/** A tag whose tuples are all counted. The object identifies it, until it has no tuples and gives way to another. */
+export interface CountedTag {
+  readonly counts: Readonly<Record<TupleState, number>>;
+}
+
 interface SpaceTags {
   /** The rows refer to these by position + 1. */
   readonly all: Tag[];
@@ -157,23 +162,38 @@ export class TagCounts {
     this.#spaces.delete(space);
   }
 
+  /** Looks up a stored tag. `unused` if no tuple has it, and undefined if its tuples are not all counted. */
+  find(space: SpaceId, tag: Run): CountedTag | 'unused' | undefined {
+    const { bytes, start, end } = tag;
+    const tags = this.#spaces.get(space);
+    const found = tags?.all[tags.positions.get(hash32(bytes, start, end)) ?? -1];
+    if (found && equalBytes(found.bytes, 0, found.bytes.length, bytes, start, end))
+      return found.isComplete ? found : undefined;
+    return isCountable(tag) && tags?.hasOverflowed !== true ? 'unused' : undefined;
+  }
+
+  /** Undefined if the tag of the row is not counted. */
+  ofRow(row: Row): CountedTag | undefined {
+    return this.#tagOf(row);
+  }
+
   /** Number of tuples with a stored tag in these states, without those expired at that time. Undefined if unknown. */
   count(
     space: SpaceId,
-    { bytes, start, end }: Run,
+    stored: Run,
     states: readonly TupleState[],
     timestampMs = 0 as TimestampMs,
   ): number | undefined {
     const { rows, deadlines } = this.#store;
-    const { all = [], positions } = this.#spaces.get(space) ?? {};
-    const position = positions?.get(hash32(bytes, start, end)) ?? -1;
-    const tag = all[position];
-    if (!tag?.isComplete || !equalBytes(tag.bytes, 0, tag.bytes.length, bytes, start, end))
-      return undefined;
+    const tag = this.find(space, stored);
+    if (typeof tag !== 'object') return tag && 0;
     let count = states.reduce((sum, state) => sum + tag.counts[state], 0);
     deadlines.visit(timestampMs, (row) => {
-      const hasTag = rows.space(row) === space && rows.tag(row) % retryingFlag === position + 1;
-      if (hasTag && states.includes(rows.state(row)) && rows.isExpired(row, timestampMs))
+      if (
+        this.#tagOf(row) === tag &&
+        states.includes(rows.state(row)) &&
+        rows.isExpired(row, timestampMs)
+      )
         count -= 1;
       return true;
     });
@@ -255,7 +275,7 @@ export class TagCounts {
     const store = this.#store;
     const chunk = store.scan(row, offsets);
     const [start, end] = [offsets.start(0), offsets.end(0)];
-    if (chunk[start] !== StoredTag.STRING || end - start > countedTagBytesMax) return 0;
+    if (!isCountable({ bytes: chunk, start, end })) return 0;
     // In a stub, a long tag is short, because its content is missing.
     if (!isComplete(chunk, start)) return 0;
     const space = store.rows.space(row);
@@ -295,4 +315,8 @@ export class TagCounts {
     positions.set(hash, position);
     return position + 1;
   }
+}
+
+function isCountable({ bytes, start, end }: Run): boolean {
+  return bytes[start] === StoredTag.STRING && end - start <= countedTagBytesMax;
 }

@@ -10,6 +10,7 @@ import {
   writePathKey,
 } from '@tuplet/proto';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
+import { allFields, type FieldMask, maskOfPaths } from './field-mask.ts';
 import { abbreviate, comparePositions, noKey, sortKey } from './order.ts';
 import type { Row } from './rows.ts';
 import { type RowCursor, SortedRows } from './sorted-rows.ts';
@@ -71,6 +72,7 @@ export class TupleIndex {
   readonly salt: number;
   readonly #tuples: TupleStore;
   readonly #paths: readonly FieldPath[];
+  readonly #mask: FieldMask;
   readonly #rows = new SortedRows<Position>((row, probe, value) =>
     this.#compare(row, probe, value),
   );
@@ -87,6 +89,12 @@ export class TupleIndex {
     this.fields = fields;
     this.order = sortedBy && { field: sortedBy, isDescending: false };
     this.#paths = sortedBy === undefined ? fields : [...fields, sortedBy];
+    this.#mask = maskOfPaths(this.#paths);
+  }
+
+  /** Whether a change of these fields can move a row. Undefined: the row comes or goes. */
+  isAffectedBy(edited: FieldMask = allFields): boolean {
+    return (edited & this.#mask) !== 0;
   }
 
   /** Memory used, in bytes. */

@@ -22,6 +22,7 @@ import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { AgeList } from './age-list.ts';
 import { Deadlines } from './deadlines.ts';
+import { allFields, differingFields, type FieldMask } from './field-mask.ts';
 import { PartitionFiles } from './file-references.ts';
 import { noKey, sortKey } from './order.ts';
 import { RowIndex } from './row-index.ts';
@@ -49,11 +50,12 @@ const heldCopiesBytesMax = 8 * 1_024 * 1_024;
  * Called by `apply` for each change of a tuple. Must not change the space. Not called by compaction,
  * because rows keep their numbers. An observer leaves out the methods that it does not need.
  *
- * When the contents of a tuple are replaced, it is `removed` and then `changed`.
+ * When the contents of a tuple are replaced, it is `removed` and then `changed`. Both then get the fields that can
+ * differ as `edited`.
  */
 export interface RowObserver {
   /** The tuple is new, or has new contents. Or, with `from`, it has left that state. */
-  changed(row: Row, from?: TupleState): void;
+  changed(row: Row, from?: TupleState, edited?: FieldMask): void;
   /** The job of a claimed row was cancelled. */
   interrupted?(row: Row): void;
   /** A ready row has a new lease. */
@@ -61,15 +63,15 @@ export interface RowObserver {
   /**
    * The tuple, or its contents before a replacement, will be removed. The bytes can still be read.
    */
-  removed?(row: Row): void;
+  removed?(row: Row, edited?: FieldMask): void;
 }
 
-/** Keeps an index that every replica has. Must not change the space. */
+/** Keeps an index that every replica has. Must not change the space. For `edited`, see RowObserver. */
 export interface ContentObserver {
   /** The tuple is new, has new contents, or comes from a snapshot. */
-  added(row: Row, isLoaded: boolean): void;
+  added(row: Row, isLoaded: boolean, edited?: FieldMask): void;
   /** The tuple or its contents will be removed. The bytes can still be read. */
-  removed(row: Row): void;
+  removed(row: Row, edited?: FieldMask): void;
 }
 
 /** Number of tuples by state. Expired tuples count as ready until they are removed. */
@@ -527,10 +529,13 @@ export class TupleStore {
   replace(row: Row, form: { revision: LogIndex; bytes: Uint8Array; leaseEndMs: number }): void {
     this.meter.addUpdate();
     assert(this.rows.state(row) !== 'handed', 'a tuple that was taken cannot be replaced');
+    // Indexes keep more about a large tuple than its place, and its old contents can be in a file.
+    const isLarge = this.canSpill(row) || form.bytes.length >= this.#largeBytesMin;
+    const edited = isLarge ? allFields : differingFields(this.bytesOf(row), form.bytes);
     this.tags.replace(row);
     this.deadlines.remove(row);
-    for (const observer of this.observers) observer.removed?.(row);
-    this.contents?.removed(row);
+    for (const observer of this.observers) observer.removed?.(row, edited);
+    this.contents?.removed(row, edited);
     this.#dropBytes(row);
     this.#stateOfPartition(row).bytes += form.bytes.length - this.rows.size(row);
     const place = this.slabs.add(form.bytes);
@@ -538,9 +543,9 @@ export class TupleStore {
     this.#countLarge(form.bytes.length);
     this.rows.setLeaseEnd(row, form.leaseEndMs);
     this.tags.add(row);
-    this.contents?.added(row, false);
+    this.contents?.added(row, false, edited);
     this.#watchDeadline(row);
-    for (const observer of this.observers) observer.changed(row);
+    for (const observer of this.observers) observer.changed(row, undefined, edited);
   }
 
   /** Sets a new end of the lease. Infinity if the tuple never expires. */

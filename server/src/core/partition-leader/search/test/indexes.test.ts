@@ -72,8 +72,9 @@ class Table {
     count: number,
     fields = (at: number): Value[] => [shuffled(at), at],
     space = testSpace,
+    tag = 'row',
   ): this {
-    const rows = upTo(count).map((at) => newTuple('row', ...fields(at)));
+    const rows = upTo(count).map((at) => newTuple(tag, ...fields(at)));
     while (rows.length > 0) {
       const tuples = rows.splice(0, 1_000);
       this.group.receive(1, mutate(this.group, undefined, { kind: 'write', space, tuples }));
@@ -170,6 +171,44 @@ test('a search uses the index with the fewest candidates, and builds none that w
   const cost = table.cost(() => t.deepEqual(table.read(template('row', 1_500, 0, 0)), [1_500]));
   t.true(cost < 5, `${cost} reads`);
   t.is(table.indexes, 2);
+});
+
+test('an index costs neither memory nor work for the tuples of other tags', (t) => {
+  const table = new Table().write(500);
+  const writeLines = (): void => void table.write(5_000, (at) => [at, at], testSpace, 'line');
+  const withoutIndex = table.cost(writeLines);
+  for (const at of upTo(3)) table.read(template('row', any, at));
+  const { indexes, indexBytes = 0 } = table.group.leader?.stats() ?? {};
+  t.is(indexes, 1);
+  t.true(indexBytes < 500 * 40);
+  t.is(table.cost(writeLines), withoutIndex);
+  t.true(table.cost(() => t.deepEqual(table.read(template('row', any, 7)), [shuffled(7)])) < 5);
+});
+
+test('a change touches only the indexes of the fields that it changes', (t) => {
+  const table = new Table().write(500, (at) => [at, at, 0]);
+  const { group } = table;
+  const add = (field: number) => (): void => {
+    const change = transaction(incrementing(template('row', 7, any, any), field, 1_000));
+    group.receive(1, mutate(group, undefined, change));
+    group.commit();
+  };
+  table.read(template('row', 499, any, any));
+  const before = table.cost(add(3));
+  table.read(template('row', any, 499, any));
+  t.is(table.indexes, 2);
+  t.is(table.cost(add(3)), before);
+  t.true(table.cost(add(2)) > before);
+  t.deepEqual(table.read(template('row', any, 1_007, any)), [7]);
+});
+
+test('a template with a tag that no tuple has reads nothing, and causes no index', (t) => {
+  const table = new Table().write(5_000);
+  t.is(
+    table.cost(() => table.read(template('order', any))),
+    0,
+  );
+  t.is(table.indexes, 0);
 });
 
 test('a search uses its narrow range, wherever that is in the template', (t) => {
