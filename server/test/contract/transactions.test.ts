@@ -769,3 +769,35 @@ test("a take puts its transaction's own tuples in their places, by order and by 
     t.deepEqual(await tx.take(either, { orderBy: 1, descending: true }), ['bid', 'low']);
   });
 });
+
+for (const verb of ['read', 'take'] as const)
+  test(`a sorted ${verb} conflicts only with changes up to its last result [15.2]`, async (t) => {
+    const house = await startHouse(t);
+    const [space, other] = [house.client.space('default'), (await house.sdkClient()).space('default')];
+    await space.define('order', { key: 1, unique: true, split: false });
+    const all = ['order', m.int, m.int] as const;
+    /** Whether a transaction that finds order 11 runs again after a change. */
+    const conflictsWith = async (change: () => Promise<unknown>): Promise<boolean> => {
+      await space.delete(all);
+      await space.writeMany([10, 11, 12].map((id) => ['order', id, id === 11 ? 5 : 7]));
+      let runs = 0;
+      const running = space.transact(async (tx) => {
+        await tx[verb](all, { orderBy: 2 });
+        if (++runs === 1) await change();
+        tx.write(['delivered']);
+      });
+      await advanceUntil(house.node, running);
+      return runs > 1;
+    };
+    const before = house.changes();
+    const harmless = [
+      await conflictsWith(() => other.write(['order', 1, 6])),
+      await conflictsWith(() => other.write(['order', 1, 5])),
+      await conflictsWith(() => other.put(['order', 12, 5])),
+      await conflictsWith(() => other.delete('order', 10)),
+    ];
+    if (house.changes() === before) t.deepEqual(harmless, [false, false, false, false]);
+    t.true(await conflictsWith(() => other.write(['order', 1, 4])));
+    t.true(await conflictsWith(() => other.put(['order', 10, 5])));
+    t.true(await conflictsWith(() => other.put(['order', 11, 9])));
+  });

@@ -15,13 +15,14 @@ import type { TupleState } from '../../../schema/gen/results.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
+import type { SortedRange } from '../search/sorted-range.ts';
 import {
   type IndexEntry,
   placesBytes,
   type Waiting,
   WaitingIndex,
 } from '../search/waiting-index.ts';
-import type { Reservation, Scope } from '../wait-queue/reservations.ts';
+import { coversRow, type Reservation, type Scope } from '../wait-queue/reservations.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** A read is valid for this long, in ms, unless its transaction waits. */
@@ -94,6 +95,7 @@ export class OpenRead {
 /** The entry of a read among those that watch a template. */
 interface Listener extends Waiting {
   readonly read: OpenRead;
+  readonly range: SortedRange | undefined;
   entry: IndexEntry | undefined;
 }
 
@@ -307,7 +309,7 @@ export class OpenReads implements RowObserver {
         const wasSeen = ({ space, readAtMs, set }: OpenRead): boolean =>
           rows.space(row) === space &&
           rows.leaseEndMs(row) > readAtMs &&
-          matcher.matchesRow(set.templates, row);
+          coversRow(set, row, matcher);
         left -= 1;
         hasLost = left === 0 || (rows.isExpired(row, timestampMs) && queries.some(wasSeen));
         return !hasLost;
@@ -345,7 +347,8 @@ export class OpenReads implements RowObserver {
         : undefined;
     for (const read of key ? this.#byKey.get(hash32(key)) : [])
       if (read.space === space) changed.add(read);
-    for (const { read, query } of this.#listenersOf(row)) {
+    for (const { read, query, range } of this.#listenersOf(row)) {
+      if (range?.excludesRow(row)) continue;
       read.hasNewStates ||= read.set.hasStates === true;
       const isLacked = query.template === read.set.lacks && tuples.rows.isReady(row);
       if (isEdit || isLacked || (read.hasNewStates && read.onChanged)) changed.add(read);
@@ -383,10 +386,12 @@ export class OpenReads implements RowObserver {
   }
 
   #listen(read: OpenRead): void {
-    for (const template of read.set.templates) {
-      const query: Query = { space: read.space, template, max: 1, min: 1 };
-      const serial = read.counter;
-      const listener = { read, query, priority: 0, sinceMs: 0, serial, entry: undefined };
+    const { space, set, counter: serial } = read;
+    const limited = set.range && set.templates.indexOf(set.range.template);
+    for (const [at, template] of set.templates.entries()) {
+      const query: Query = { space, template, max: 1, min: 1 };
+      const range = at === limited ? set.range : undefined;
+      const listener = { read, query, range, priority: 0, sinceMs: 0, serial, entry: undefined };
       this.#byTemplate.add(listener);
       read.listeners.push(listener);
     }

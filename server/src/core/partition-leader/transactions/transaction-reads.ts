@@ -18,6 +18,8 @@ import type {
   Counted,
   Found,
   Get,
+  Order,
+  Position,
   Query,
   Rank,
   Read,
@@ -43,6 +45,7 @@ import { countAnswerRow, rowBytes } from '../search/comparison-budget.ts';
 import { everything } from '../search/conditions.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import type { SlicedSearch } from '../search/searches.ts';
+import { SortedRange } from '../search/sorted-range.ts';
 import type { RowFilter } from '../search/walk.ts';
 import { endingJobs } from '../tuples/ending-jobs.ts';
 import { Finder, type Found as Finding } from '../tuples/finder.ts';
@@ -300,11 +303,12 @@ export class TransactionReads {
       }
       if (this.#awaitsReaders(call, this.#tuplesOf(found))) return;
       const tuples = this.#described(found);
+      const range = found.length === max ? this.#rangeOf(query, found) : undefined;
       // Without an order, any matches will do. So if there are enough, others can come and go.
       const set =
         found.length === max && order === undefined
           ? this.#tuplesOf(found)
-          : matchesIn(template, states, query.failed);
+          : merge(matchesIn(template, states, query.failed), { range });
       this.#answer(call, set, {
         kind: 'found',
         tuples,
@@ -506,7 +510,8 @@ export class TransactionReads {
       lacks: template,
       isHeldBack: runnable.length < own.length || this.#mayHoldBack(query),
     };
-    const set = merge(this.#tuplesOf(found), { templates, taken, ...lacking });
+    const range = isShort ? undefined : this.#rangeOf(query, found);
+    const set = merge(this.#tuplesOf(found), { templates, range, taken, ...lacking });
     // These tuples may hold back others, which its next read then finds.
     const { willWait, handsOver } = call.transaction;
     const mustWait = lacking && willWait && (handsOver || !lacking.isHeldBack || free.length === 0);
@@ -669,23 +674,31 @@ export class TransactionReads {
 
   /** The first tuples in the order of a query. */
   #first({ order, max, after }: Query, all: readonly Seen[]): readonly Seen[] {
-    const { tuples } = this.#context.state;
     if (all.every((seen) => typeof seen === 'number') && order === undefined)
       return all.slice(0, max);
-    const positionOf = (seen: Seen) => {
-      if (typeof seen === 'number') return tuples.positionOf(seen, order);
-      const bytes = bytesOf(seen);
-      return {
-        id: this.#idOf(seen),
-        key: order ? sortKey(order, bytes, offsets.scan(bytes)) : noKey,
-      };
-    };
     return all
-      .map((seen) => ({ seen, position: positionOf(seen) }))
+      .map((seen) => ({ seen, position: this.#positionOf(seen, order) }))
       .filter(({ position }) => !after || comparePositions(position, after, order) > 0)
       .sort((one, other) => comparePositions(one.position, other.position, order))
       .slice(0, max)
       .map(({ seen }) => seen);
+  }
+
+  #positionOf(seen: Seen, order: Order | undefined): Position {
+    if (typeof seen === 'number') return this.#context.state.tuples.positionOf(seen, order);
+    const bytes = bytesOf(seen);
+    return {
+      id: this.#idOf(seen),
+      key: order ? sortKey(order, bytes, offsets.scan(bytes)) : noKey,
+    };
+  }
+
+  /** The matches that can change the answer of a sorted read, if it has found enough. */
+  #rangeOf({ template, order }: Query, found: readonly Seen[]): SortedRange | undefined {
+    const last = found.at(-1);
+    if (order === undefined || last === undefined) return undefined;
+    const { tuples } = this.#context.state;
+    return new SortedRange(tuples, template, order, this.#positionOf(last, order));
   }
 
   #idOf({ tuple, position }: Draft): TupleId {
@@ -764,7 +777,7 @@ export class TransactionReads {
   #reserve({ visitor, transaction }: PendingRead, read: OpenRead): Reservation {
     const { openReads, reservations, locks, nowMs } = this.#context;
     const { age, owner, waiter } = visitor;
-    const { templates, lacks, tuples, absentHashes } = read.set;
+    const { templates, range, lacks, tuples, absentHashes } = read.set;
     const own = waiter?.reservation;
     if (own !== undefined) locks.leave(own, read.taken ?? []);
     // Most takes with too few matches will wait, so they keep new ones away only after a conflict.
@@ -772,7 +785,7 @@ export class TransactionReads {
     return openReads.reserve(read, transaction.age, {
       age,
       owner,
-      scope: { tuples, absentHashes, templates: held },
+      scope: { tuples, absentHashes, templates: held, range },
       endMs: nowMs + reservationMsOf(transaction),
       onEnd: own && (() => reservations.lock(own)),
     });

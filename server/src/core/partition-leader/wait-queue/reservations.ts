@@ -11,6 +11,7 @@ import { LockMatcher } from '../../partition/store/lock-matcher.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { TupleStore } from '../../partition/store/tuple-store.ts';
 import { isBefore, type Ranked } from '../search/ranked-list.ts';
+import type { SortedRange } from '../search/sorted-range.ts';
 import type { Locks } from './locks.ts';
 
 /** What a reservation keeps others from changing. */
@@ -19,6 +20,8 @@ export interface Scope {
   /** The hashes of the keys that have no tuple. */
   readonly absentHashes: ReadonlySet<number>;
   readonly templates: readonly Template[];
+  /** Limits one of the templates to its first matches. */
+  readonly range?: SortedRange | undefined;
 }
 
 /** The waiter that a reservation was made for. */
@@ -173,7 +176,13 @@ export class Reservations {
       broad.count(changedKeys.length);
       return (
         changedKeys.some((key) => scope.absentHashes.has(key)) ||
-        broad.matchesEffects(scope.templates, effects)
+        effects.some((effect) =>
+          covers(
+            scope,
+            (templates) => broad.matchesEffects(templates, [effect]),
+            (range) => range.excludesEffect(effect),
+          ),
+        )
       );
     });
   }
@@ -205,7 +214,7 @@ export class Reservations {
       find(this.#byTuple.get(tuple), (each) => !each.taken && isAhead(each), matcher) ??
       find(this.#counted.get(tuple), isAhead, matcher) ??
       this.#findBroad(tuples.rows.space(row), isAhead, (scope, broad) =>
-        broad.matchesRow(scope.templates, row),
+        coversRow(scope, row, broad),
       )
     );
   }
@@ -240,6 +249,25 @@ export class Reservations {
     }
     return undefined;
   }
+}
+
+/** Whether a tuple is among the matches that a scope protects. */
+export function coversRow(scope: Scope, row: Row, matcher: LockMatcher): boolean {
+  return covers(
+    scope,
+    (templates) => matcher.matchesRow(templates, row),
+    (range) => range.excludesRow(row),
+  );
+}
+
+function covers(
+  { templates, range }: Scope,
+  matches: (templates: readonly Template[]) => boolean,
+  isExcluded: (range: SortedRange) => boolean,
+): boolean {
+  if (!matches(templates)) return false;
+  if (range === undefined || !isExcluded(range)) return true;
+  return matches(templates.toSpliced(templates.indexOf(range.template), 1));
 }
 
 /** Whether a change can ignore a reservation: its waiter has not read the tuple yet, and the new contents still match. */
