@@ -40,8 +40,10 @@ if TYPE_CHECKING:
 _IDS_PER_MS = 1_024
 # The most tuples that one answer can have.
 _ANSWER_MAX = 1_000
-# The leader plans all earlier takes again for each read, so more would only time out.
+# The most tuples of one `take_many`, as of the changes in a commit.
 _TAKEN_MAX = 10_000
+# A read repeats at most this many changes and checks. With more, the run flushes them first.
+_REPEATED_MAX = 32
 # A run can have more checks than one request, so they are confirmed in groups of this many.
 _CHECKS_AT_ONCE = 100
 
@@ -58,8 +60,10 @@ class Transaction(Queries):
         self._space = space
         self._header = header
         self._loop = asyncio.get_running_loop()
-        self._checks: list[bytes] = []
+        self._read_checks: list[bytes] = []
         self._changes: list[dict[str, Any]] = []
+        # The check of the last flush, and how many changes and checks the servers keep.
+        self._flushed = b"", 0, 0
         # By the position of a change that can fail: its template or tuple.
         self._conditions: dict[int, Sequence[Any]] = {}
         self._claims: list[Claim | SyncClaim] = []
@@ -254,18 +258,34 @@ class Transaction(Queries):
     async def _call(self, method: str, **request: Any) -> Any:
         async with self._reading:
             self._check()
-            transaction = {**self._header, "changes": self._changes, "checks": self._checks}
-            try:
-                answer = await self._space._send(method, transaction=transaction, **request)
-            except TupletError as error:
-                self._check()
-                if error.reason == "CONFLICT":
-                    self._discard(error)
-                raise
-            self._check()
+            _, changes, checks = self._flushed
+            counts = len(self._changes), len(self._read_checks)
+            if sum(counts) - changes - checks > _REPEATED_MAX:
+                self._flushed = (await self._send("Flush")).check, *counts
+            answer = await self._send(method, **request)
             if answer.check:
-                self._checks.append(answer.check)
+                self._read_checks.append(answer.check)
             return answer
+
+    async def _send(self, method: str, **request: Any) -> Any:
+        flushed, changes, checks = self._flushed
+        new = {"changes": self._changes[changes:], "checks": self._read_checks[checks:]}
+        transaction = {**self._header, **new, "flushed": flushed}
+        try:
+            answer = await self._space._send(method, transaction=transaction, **request)
+        except TupletError as error:
+            self._check()
+            if error.reason == "CONFLICT":
+                self._discard(error)
+            raise
+        self._check()
+        return answer
+
+    @property
+    def _checks(self) -> list[bytes]:
+        """What its commit must pass."""
+        flushed = self._flushed[0]
+        return [*self._read_checks, flushed] if flushed else self._read_checks
 
     def _check(self) -> None:
         if self._discarded:

@@ -36,6 +36,7 @@ const effects: Readonly<Record<CallName, Effect>> = {
   count: 'reads',
   aggregate: 'reads',
   get: 'reads',
+  flush: 'reads',
   listDefinitions: 'reads',
   define: 'sets',
   watchClaim: 'reads',

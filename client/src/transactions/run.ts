@@ -86,8 +86,18 @@ export interface RunOwner {
   interrupt(why: Interruption): void;
 }
 
-/** Maximum number of tuples in one `takeMany`. The leader replans earlier takes at each read, so more time out. */
+/** The changes and checks that the servers keep for a run. */
+interface Flushed {
+  readonly changes: number;
+  readonly checks: number;
+  /** Resolves with the check of the flush. Undefined before the first one. */
+  readonly check: Promise<Uint8Array> | undefined;
+}
+
+/** Maximum number of tuples in one `takeMany`, as of the changes in a commit. */
 const takenMax = 10_000;
+/** A read repeats at most this many changes and checks. With more, the run flushes them first. */
+const repeatedMax = 32;
 
 const readManyChecks = { ...orderChecks, limit: manyChecks.limit };
 const takeManyChecks = { ...orderChecks, ...manyChecks };
@@ -96,7 +106,6 @@ const reasonChecks = { reason: cancelChecks.reason };
 const transactOptions = Object.keys(waitChecks);
 
 export class TransactionRun implements Record<keyof Transaction, unknown> {
-  readonly checks: Uint8Array[] = [];
   readonly changes: ChangeInit[] = [];
   /** For each change that can fail, the template or the tuple that the program has passed. */
   readonly conditions: Map<ChangeInit, unknown> = new Map();
@@ -111,6 +120,10 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   /** Number of reads without an answer. */
   openReads = 0;
   readonly #owner: RunOwner;
+  readonly #readChecks: Uint8Array[] = [];
+  #flushed: Flushed = { changes: 0, checks: 0, check: undefined };
+  /** The check of the last flush that has an answer. */
+  #flushCheck: Uint8Array | undefined;
   /** Reads wait for earlier takes, because they must not find the same tuples. */
   #lastTake: Promise<unknown> | undefined;
   /** The ids of the jobs that it cancels. */
@@ -118,6 +131,11 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
 
   constructor(owner: RunOwner) {
     this.#owner = owner;
+  }
+
+  /** What its commit must pass. */
+  get checks(): readonly Uint8Array[] {
+    return this.#flushCheck ? [...this.#readChecks, this.#flushCheck] : this.#readChecks;
   }
 
   // Reads
@@ -282,8 +300,12 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
       const left = limit === undefined ? manyMax : limit - tuples.length;
       const lacking = Math.max(0, min - tuples.length);
       const taking = this.#find(template, { ...options, limit: left, min: lacking }, true);
-      this.#lastTake = Promise.allSettled([this.#lastTake, taking]);
-      const found = await taking;
+      const settled = Promise.allSettled([this.#lastTake, taking]);
+      this.#lastTake = settled;
+      const found = await taking.finally(() => {
+        // A read that waits without need would see the changes that follow it.
+        if (this.#lastTake === settled) this.#lastTake = undefined;
+      });
       const isEnough = tuples.push(...found) >= min;
       if (tuples.length > takenMax)
         throw errorFor('REQUEST_TOO_LARGE', `more than ${takenMax} tuples match; pass a limit`);
@@ -306,12 +328,35 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   async #send<Name extends ReadName>(name: Name, fields: Requests[Name]): Promise<Responses[Name]> {
     if (this.#lastTake !== undefined) await this.#lastTake;
     this.#checkOpen();
+    const { changes, checks } = this.#flushed;
+    if (this.changes.length - changes + this.#readChecks.length - checks > repeatedMax)
+      this.#flush();
+    const response = await this.#sendWithRun(name, fields);
+    if (response.check.length > 0) this.#readChecks.push(response.check);
+    return response;
+  }
+
+  #flush(): void {
+    const check = this.#sendWithRun('flush', {}).then((response) => {
+      this.#flushCheck = response.check;
+      return response.check;
+    });
+    this.#flushed = { changes: this.changes.length, checks: this.#readChecks.length, check };
+  }
+
+  /** The request has the changes up to now, even if it must wait for a flush. */
+  async #sendWithRun<Name extends ReadName | 'flush'>(
+    name: Name,
+    fields: Requests[Name],
+  ): Promise<Responses[Name]> {
     const { calls, header } = this.#owner;
-    const transaction = { changes: [...this.changes], checks: [...this.checks], ...header };
+    const { check } = this.#flushed;
+    const changes = this.changes.slice(this.#flushed.changes);
+    const checks = this.#readChecks.slice(this.#flushed.checks);
+    const transaction = { changes, checks, flushed: check && (await check), ...header };
     const request = { transaction, ...fields };
     const response = await calls.send(name, request, this.#owner.options(), (each) => each);
     this.#checkOpen();
-    if (response.check.length > 0) this.checks.push(response.check);
     return response;
   }
 

@@ -3,13 +3,16 @@ import { encodeTuple, encodeValue } from '@tuplet/proto';
 import {
   type Answer,
   type CommitRequest,
+  type CountRequest,
   commitOf,
+  type GetRequest,
+  type ReadRequest,
   type Request,
   type RequestedChange,
   type RequestedTransaction,
   type RequestedTuple,
 } from '../../src/node/router/request.ts';
-import type { Place, ReadId } from '../../src/schema/gen/log.ts';
+import type { Check, Place, ReadId } from '../../src/schema/gen/log.ts';
 import type { StoredTuple, TupleState } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';
 import { outcomeOf, RouterClient, type RouterPlace } from '../router-client.ts';
@@ -40,6 +43,8 @@ export class Transaction implements RequestedTransaction {
   /** Set to wait for its turn or until a read changes, instead of committing. Returns `CONFLICT` to run again. */
   wait: ((reads: readonly ReadId[]) => Promise<string>) | undefined;
   readonly #teller: Teller;
+  /** Its last flush, and how many reads it had then. */
+  #flushed: { readonly check: Check; readonly reads: number } | undefined;
 
   constructor(teller: Teller, age: number, conflicts: number) {
     this.#teller = teller;
@@ -49,7 +54,7 @@ export class Transaction implements RequestedTransaction {
 
   /** Returns undefined for each key without a tuple. */
   async get(tag: string, ...keys: number[]): Promise<(Item | undefined)[]> {
-    const found = itemsIn(await this.#read({ ...getOf(tag, keys), transaction: this.request() }));
+    const found = itemsIn(await this.#read(getOf(tag, keys)));
     const isOwn = (key: number): boolean =>
       this.writes.some((each) => each.tag === tag && each.key === key);
     this.versions.push(...versionsOf(tag, keys, found).filter(({ key }) => !isOwn(key)));
@@ -59,15 +64,14 @@ export class Transaction implements RequestedTransaction {
   }
 
   async count(template: Uint8Array): Promise<number> {
-    const transaction = this.request();
-    const answer = await this.#read({ kind: 'count', space, template, states, transaction });
+    const answer = await this.#read({ kind: 'count', space, template, states });
     return answer.kind === 'counted' ? answer.count : 0;
   }
 
   /** With `willWait`, it must wait with its `place` if there is no match. */
   async take(template: Uint8Array, willWait = false): Promise<Item | undefined> {
     const query = { template, max: 1, min: 1, waitMs: 0, states, takes: true, willWait };
-    const answer = await this.#read({ kind: 'read', space, ...query, transaction: this.request() });
+    const answer = await this.#read({ kind: 'read', space, ...query });
     const reads = answer.kind === 'found' ? answer.reads?.filter(({ taken }) => taken > 0) : [];
     if (answer.kind === 'found') this.place = answer.place ?? this.place;
     if (reads?.length) this.changes.push({ kind: 'take', reads });
@@ -98,8 +102,28 @@ export class Transaction implements RequestedTransaction {
     return { age, conflicts, place, changes: [...this.changes], reads };
   }
 
-  async #read(request: Request): Promise<Answer> {
-    const answer = await this.#teller.client.call(request);
+  /** What a read or a flush says about it. */
+  #sinceFlush(): RequestedTransaction {
+    const { check: flushed, reads = 0 } = this.#flushed ?? {};
+    const changes = this.changes.slice(flushed?.changes);
+    // Checks are optional in a read.
+    const checked = this.#teller.random.chance(1, 2) ? this.reads.slice(reads) : [];
+    return { ...this.request(checked), changes, flushed };
+  }
+
+  async #flush(): Promise<void> {
+    const transaction = this.#sinceFlush();
+    if (transaction.changes.length === 0) return;
+    const answer = await this.#teller.client.call({ kind: 'flush', space, transaction });
+    if (answer?.kind !== 'flushed') throw new ReadFailed(outcomeOf(answer));
+    this.reads.push(...answer.check.reads);
+    this.#flushed = { check: answer.check, reads: this.reads.length };
+    this.#teller.record.count('a transaction flushed its changes');
+  }
+
+  async #read(request: GetRequest | ReadRequest | CountRequest): Promise<Answer> {
+    if (this.#teller.random.chance(1, 2)) await this.#flush();
+    const answer = await this.#teller.client.call({ ...request, transaction: this.#sinceFlush() });
     if (answer?.kind !== 'found' && answer?.kind !== 'counted')
       throw new ReadFailed(outcomeOf(answer));
     this.reads.push(...(answer.reads ?? []));

@@ -90,7 +90,7 @@ export class Vault {
     this.#open = [(await get('known')).check, (await this.#owner.call(methods.read, taking)).check];
     const reads = decodeChecks([outdated.check, ...this.#open], 'checks');
     const next = reads.slice(-1).map((read) => ({ ...read, counter: read.counter + 1 }));
-    const checks = [...reads, ...next].flatMap((read) => encodeCheck([read]) ?? []);
+    const checks = [...reads, ...next].map((read) => encodeCheck({ reads: [read] }));
     return { ...this.#guesses, checks };
   }
 

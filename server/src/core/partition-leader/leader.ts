@@ -563,6 +563,9 @@ export class Leader implements RowObserver {
       case 'get':
         this.#read(from, message);
         return;
+      case 'flush':
+        this.#transactionReads.runs.flush(from, message);
+        return;
       case 'validate':
         this.#validations.receive(from, message);
         return;

@@ -46,6 +46,7 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   // New tuples need `write`, removals, cancels and claims need `take`, and other changes need both.
   // Checks need `read` or `take`.
   commit: 'any',
+  flush: 'any',
   // A short lease removes a tuple, and ids can be guessed.
   renew: ['take', 'write'],
   take: ['take'],

@@ -70,20 +70,20 @@ export function permittedRequestOf(
   if (caller === undefined) return request;
   if (request.kind === 'define')
     return { ...request, canChange: caller.canChangeDefinitions(request.space) };
-  if (
-    !('transaction' in request) ||
-    request.transaction === undefined ||
-    caller.canChangeTuples(request.space)
-  )
-    return request;
+  if (!('transaction' in request) || request.transaction === undefined) return request;
+  const { user } = caller.permissions;
+  if (caller.canChangeTuples(request.space))
+    return request.kind === 'flush' || request.transaction.flushed !== undefined
+      ? { ...request, transaction: { ...request.transaction, user } }
+      : request;
   // T10, T11: a user who can only read must not abort writers, or keep them waiting.
-  const readOnlyUser = caller.permissions.user;
   const transaction = {
     ...request.transaction,
     age: undefined,
     conflicts: 0,
     place: undefined,
-    readOnlyUser,
+    user,
+    readOnlyUser: user,
   };
   return request.kind === 'read'
     ? { ...request, transaction, willWait: false }

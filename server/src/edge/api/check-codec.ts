@@ -6,6 +6,7 @@ import { keptNeedsMax } from '../../base/limits.ts';
 import { decodeMessage, encodeMessage } from '../../base/wire-fields.ts';
 import { allNeeds } from '../../core/partition/jobs/wait-table.ts';
 import {
+  type Check,
   type Need,
   type Place,
   type ReadId,
@@ -27,24 +28,26 @@ export const transactionTemplateBytesMax: number = 64 * 1_024;
 /** The template and the earlier increments of each need. */
 const placeBytesMax = (1 + keptNeedsMax) * (transactionTemplateBytesMax + 32 * manyMax);
 
-export function encodeCheck(reads: readonly ReadId[] | undefined): Uint8Array | undefined {
-  return reads && encodeMessage(writeCheck, { reads });
+export function encodeCheck(check: Check): Uint8Array {
+  return encodeMessage(writeCheck, check);
 }
 
 /** Throws RejectedError. */
+export function decodeCheck(check: Uint8Array, field: string): Check {
+  try {
+    return decodeMessage(readCheck, check);
+  } catch {
+    const message = 'is not a check; pass the `check` of an answer unchanged';
+    return reject('REQUEST_INVALID', field, message);
+  }
+}
+
+/** One of the checks can be that of a flush. Throws RejectedError. */
 export function decodeChecks(checks: readonly Uint8Array[], field: string): readonly ReadId[] {
-  checkSize(field, checks.length, [0, manyMax], 'checks');
-  const reads = flatMap(checks, (check) => {
-    try {
-      return decodeMessage(readCheck, check).reads;
-    } catch {
-      return reject(
-        'REQUEST_INVALID',
-        field,
-        'is not a check; pass the `check` of an answer unchanged',
-      );
-    }
-  });
+  const all = checks.slice(0, manyMax + 1).map((check) => decodeCheck(check, field));
+  const flushes = Number(all.some(({ changes }) => changes !== undefined));
+  checkSize(field, checks.length - flushes, [0, manyMax], 'checks');
+  const reads = flatMap(all, (check) => check.reads);
   checkSize(field, reads.length, [0, readsMax], 'reads of partitions');
   return reads;
 }

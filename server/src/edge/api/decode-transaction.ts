@@ -13,7 +13,13 @@ import type {
   SpaceRef,
 } from '../../node/router/request.ts';
 import type { FieldValue } from '../../schema/gen/log.ts';
-import { decodeChecks, decodePlace, readsMax, transactionTemplateBytesMax } from './check-codec.ts';
+import {
+  decodeCheck,
+  decodeChecks,
+  decodePlace,
+  readsMax,
+  transactionTemplateBytesMax,
+} from './check-codec.ts';
 import {
   cancelReasonOf,
   claimKeyOf,
@@ -55,20 +61,30 @@ export function commitOf(
   };
 }
 
-export function transactionOf({
-  id,
-  conflicts,
-  changes,
-  checks,
-  place,
-  trace,
-  longestRun,
-}: contract.Transaction): RequestedTransaction {
-  checkSize('transaction.changes', changes.length, [0, resultsMax + 1], 'changes');
+export function flushOf(message: contract.FlushRequest, space: SpaceRef): Request {
+  const transaction = message.transaction && readingTransaction(message.transaction);
+  if (!transaction?.changes.length && !transaction?.reads.length)
+    reject('REQUEST_INVALID', 'transaction', 'needs a change or a check');
+  return { kind: 'flush', space, transaction };
+}
+
+/** The transaction of a commit. */
+export function transactionOf(message: contract.Transaction): RequestedTransaction {
+  if (message.flushed.length > 0)
+    reject('REQUEST_INVALID', 'transaction.flushed', 'a commit needs all changes and checks');
+  return readingTransaction(message);
+}
+
+/** The transaction of a read or a flush. */
+export function readingTransaction(message: contract.Transaction): RequestedTransaction {
+  const { id, conflicts, changes, checks, place, trace, longestRun } = message;
+  const flushed = flushedOf(message);
+  const first = flushed?.changes ?? 0;
+  checkSize('transaction.changes', first + changes.length, [0, resultsMax + 1], 'changes');
   const shared = traceOf(trace, 'transaction.');
   let [templateBytes, takenReads] = [0, 0];
-  const decoded = changes.map((each, position) => {
-    const change = changeOf(each, `transaction.changes[${position}]`, shared);
+  const decoded = changes.map((each, at) => {
+    const change = changeOf(each, `transaction.changes[${first + at}]`, shared);
     if ('template' in change) templateBytes += change.template.length;
     if (change.kind === 'take') takenReads += change.reads.length;
     checkSize('transaction.changes', takenReads, [0, readsMax], 'reads of partitions in its takes');
@@ -85,12 +101,21 @@ export function transactionOf({
     conflicts,
     changes: decoded,
     reads: decodeChecks(checks, 'transaction.checks'),
+    flushed,
     place: decodePlace(place, 'transaction.place'),
     lastAttemptMs:
       longestRun === null || conflicts === 0
         ? undefined
         : Math.min(durationMs(longestRun, 'transaction.longest_run', 0), 2 ** 31),
   };
+}
+
+function flushedOf({ flushed }: contract.Transaction): RequestedTransaction['flushed'] {
+  if (flushed.length === 0) return undefined;
+  const check = decodeCheck(flushed, 'transaction.flushed');
+  if (check.changes === undefined)
+    reject('REQUEST_INVALID', 'transaction.flushed', 'must be the check of a Flush');
+  return check;
 }
 
 function changeOf(
@@ -216,5 +241,5 @@ export function searchingTransaction(message: {
     [0, transactionTemplateBytesMax],
     'bytes',
   );
-  return transactionOf(transaction);
+  return readingTransaction(transaction);
 }

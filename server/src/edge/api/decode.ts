@@ -64,7 +64,12 @@ import {
   traceOf,
   tupleOf,
 } from './decode-fields.ts';
-import { commitOf, searchingTransaction, transactionOf } from './decode-transaction.ts';
+import {
+  commitOf,
+  flushOf,
+  readingTransaction,
+  searchingTransaction,
+} from './decode-transaction.ts';
 import { definitionOf, fieldPathOf, orderOf } from './definition-codec.ts';
 import {
   checkCount,
@@ -133,6 +138,8 @@ function requestIn(space: SpaceRef, call: SpaceCall): Request {
       return countOf(value, space);
     case 'aggregate':
       return aggregateOf(value, space);
+    case 'flush':
+      return flushOf(value, space);
     case 'define':
       return { kind, space, definition: definitionOf(value.definition), canChange: true };
     case 'listDefinitions':
@@ -183,7 +190,7 @@ function listWaitQueuesOf(message: contract.ListWaitQueuesRequest, space: SpaceR
 function getOf(message: contract.GetRequest, space: SpaceRef): Request {
   const { tag, keys } = message;
   checkLength('keys', keys.length, [1, manyMax], 'keys');
-  const transaction = message.transaction ? transactionOf(message.transaction) : undefined;
+  const transaction = message.transaction ? readingTransaction(message.transaction) : undefined;
   return { kind: 'get', space, tag: required(tag, 'tag'), keys, transaction };
 }
 

@@ -61,6 +61,8 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
     }
     case 'aggregate':
       return { kind, value: { value: only(answer, 'aggregated').value, check: checkOf(answer) } };
+    case 'flush':
+      return { kind, value: { check: encodeCheck(only(answer, 'flushed').check) } };
     case 'define':
       return {
         kind,
@@ -157,7 +159,7 @@ function waitQueues(listing: WaitQueueListing): contract.ListWaitQueuesResponseI
 }
 
 function checkOf(answer: Success): Uint8Array | undefined {
-  return 'reads' in answer ? encodeCheck(answer.reads) : undefined;
+  return 'reads' in answer && answer.reads ? encodeCheck({ reads: answer.reads }) : undefined;
 }
 
 function committed({

@@ -161,6 +161,7 @@ function beginsWork(message: ToLeader): boolean {
     case 'mutate':
     case 'count':
     case 'get':
+    case 'flush':
     case 'reader-call':
     case 'inspect':
     case 'open-session':

@@ -45,6 +45,7 @@ import type {
 } from './request.ts';
 import { noSuchId, type RoutedSpace, type SpaceDirectory } from './routing.ts';
 import { commitCall } from './transactions/commit.ts';
+import { FlushCall } from './transactions/flush-call.ts';
 import { TransactionRead } from './transactions/transaction-read.ts';
 
 /** Everything that is needed to create a call. */
@@ -83,6 +84,11 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       return get(making, request);
     case 'commit':
       return commitCall({ ports, spaces, number, space, operation }, request);
+    case 'flush': {
+      const { transaction } = request;
+      const read = TransactionRead.of(ports, space, transaction);
+      return isFailure(read) ? read : new FlushCall(ports, number, space, transaction, read);
+    }
     case 'define':
       return request.isStep
         ? defineCall(ports, number, space, request)
@@ -202,8 +208,7 @@ function get(making: Making, request: GetRequest): Call | Failure {
       return run(making, getInOnePartition(ownTransaction(making), request));
   }
   if (request.transaction === undefined) return new GetCall(ports, number, space, keys);
-  const slots = keys.slice(0, 1).map((key) => space.slotOfKey(key));
-  const transaction = TransactionRead.of(ports, space, request.transaction, { slots });
+  const transaction = TransactionRead.of(ports, space, request.transaction);
   return isFailure(transaction)
     ? transaction
     : new GetCall(ports, number, space, keys, transaction);
@@ -247,7 +252,6 @@ function read(making: Making, request: ReadRequest): Call | Failure {
   const transaction =
     request.transaction &&
     TransactionRead.of(maker.ports, space, request.transaction, {
-      slots: space.slotsOf(target.template),
       takes,
       isOnlyPartition: (takes && partitions.length === 1) || undefined,
       enough: order === undefined ? max : undefined,
@@ -361,8 +365,7 @@ function count(making: Making, request: CountRequest): Call | Failure {
     ...(failed && { failed }),
   };
   const transaction =
-    request.transaction &&
-    TransactionRead.of(maker.ports, space, request.transaction, { slots: space.slotsOf(template) });
+    request.transaction && TransactionRead.of(maker.ports, space, request.transaction);
   if (transaction && isFailure(transaction)) return transaction;
   return new CountCall(maker.ports, number, partitions, what, transaction);
 }

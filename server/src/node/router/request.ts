@@ -34,6 +34,7 @@ import type {
 } from '../../schema/gen/coordination.ts';
 import type {
   CancelAction,
+  Check,
   ClaimAction,
   ClaimOptions,
   Definition,
@@ -123,6 +124,10 @@ export interface RequestedTransaction {
   readonly changes: readonly RequestedChange[];
   /** The contents of its checks. */
   readonly reads: readonly ReadId[];
+  /** The check of its last flush. `changes` and `reads` then have only what has come since. */
+  readonly flushed?: Check | undefined;
+  /** See Reading. */
+  readonly user?: string;
   /** Set once it has waited. */
   readonly place?: Place | undefined;
   /** Set if the router runs it itself: the call that it serves. */
@@ -133,6 +138,12 @@ export interface RequestedTransaction {
   readonly handsOver?: true;
   /** See Validate. */
   readonly readOnlyUser?: string;
+}
+
+export interface FlushRequest {
+  readonly kind: 'flush';
+  readonly space: SpaceRef;
+  readonly transaction: RequestedTransaction;
 }
 
 export interface CommitRequest {
@@ -443,6 +454,7 @@ export interface CloseSessionRequest {
 export type Request =
   | WriteRequest
   | CommitRequest
+  | FlushRequest
   | ReadRequest
   | TakeRequest
   | CountRequest
@@ -475,6 +487,7 @@ export function requestBytes(request: Request): number {
     case 'write':
       return request.tuples.reduce((sum, { bytes }) => sum + bytes.length, 0);
     case 'commit':
+    case 'flush':
       return transactionBytes(request.transaction);
     case 'read':
     case 'count':
@@ -516,6 +529,7 @@ export function requestWork(request: Request): number {
     case 'read':
       return (request.max + changeCount(request)) / readsPerChange;
     case 'count':
+    case 'flush':
       return changeCount(request) / readsPerChange;
     default:
       // Takes cannot change more tuples than the quota admits, however many are open.
@@ -523,7 +537,7 @@ export function requestWork(request: Request): number {
   }
 }
 
-function changeCount({ transaction }: GetRequest | ReadRequest | CountRequest): number {
+function changeCount({ transaction }: Pick<GetRequest, 'transaction'>): number {
   return transaction?.changes.length ?? 0;
 }
 
@@ -642,6 +656,7 @@ export type Answer =
       readonly value: Uint8Array | undefined;
       readonly reads?: readonly ReadId[];
     }
+  | { readonly kind: 'flushed'; readonly check: Check }
   /** define, list-definitions. */
   | DefinitionsAnswer
   /** read, take. */

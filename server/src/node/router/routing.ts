@@ -191,11 +191,6 @@ export class RoutedSpace {
     return this.#layout.partitionOfKey(tag, key) as PartitionId;
   }
 
-  /** The slot of the canonical tuple `[tag, key]`. */
-  slotOfKey(tagAndKey: Uint8Array): Slot {
-    return this.#routing.slotOfTuple(tagAndKey, this.#offsets.scan(tagAndKey)) as Slot;
-  }
-
   /** See `Layout.partitionsOfTag`. */
   partitionsOfTag(tag: Value): readonly PartitionId[] {
     return this.#layout.partitionsOfTag(tag) as readonly PartitionId[];

@@ -20,13 +20,28 @@ const continuationBytes = 2_048;
 
 /** The memory that a message holds while it waits at a leader. */
 export function chargeOf(message: ToLeader, use: CallUse = 'requests'): Charge {
-  const changes = changesOf(message);
-  const templates = flatMap(changes, ({ action }) => ('template' in action ? action.template : []));
   const { space, template } = subjectOf(message);
+  const changes = changesOf(message);
+  const templates = guardsOf(changes);
   if (template !== undefined) templates.push(template);
   const items = changes.length + itemsOf(message);
   const bytes = messageBytes(message) + continuationBytes + items * itemBytes;
   return { space, use, bytes, templates };
+}
+
+/** The memory of changes that a leader keeps for a run. Their drafts can need as much again. */
+export function chargeOfChanges(
+  space: SpaceId,
+  use: CallUse,
+  changes: readonly PartChange[],
+): Charge {
+  const bytes = 2 * (partBytes(changes) + changes.length * itemBytes);
+  return { space, use, bytes, templates: guardsOf(changes) };
+}
+
+/** The templates of the increments and updates. */
+export function guardsOf(changes: readonly PartChange[]): Template[] {
+  return flatMap(changes, ({ action }) => ('template' in action ? action.template : []));
 }
 
 function subjectOf(message: ToLeader): {

@@ -5,7 +5,7 @@
 
 import { FieldOffsets, hash32, matching, type Template } from '@tuplet/proto';
 import type { CallUse, Charge } from '../../../base/call-memory.ts';
-import { flatMap } from '../../../base/collections.ts';
+import { flatMap, merge } from '../../../base/collections.ts';
 import { DeadlineHeap } from '../../../base/deadline-heap.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
@@ -22,7 +22,7 @@ import {
   type Waiting,
   WaitingIndex,
 } from '../search/waiting-index.ts';
-import { coversRow, type Reservation, type Scope } from '../wait-queue/reservations.ts';
+import { coversRow, noScope, type Reservation, type Scope } from '../wait-queue/reservations.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** A read is valid for this long, in ms, unless its transaction waits. */
@@ -53,6 +53,8 @@ export interface ReadSet extends Scope {
   readonly templates: readonly Template[];
   /** For a take: its tuples in order. For one that the transaction has added, see `additionsOf`. */
   readonly taken?: readonly (TupleId | { readonly addedBy: number })[];
+  /** For a take: the tag of its `Subject`. */
+  readonly takenTag?: number | undefined;
   /** For a take that has found too few: its template. A match that becomes ready counts, too. */
   readonly lacks?: Template | undefined;
   /** Whether an order or a limit may hold matches back from that take. */
@@ -60,6 +62,8 @@ export interface ReadSet extends Scope {
   /** Whether it has asked only for some states. A change of state is then no conflict, but ends a wait. */
   readonly hasStates?: boolean;
 }
+
+export const noReadSet: ReadSet = merge(noScope, { absent: [] });
 
 export class OpenRead {
   readonly space: SpaceId;
@@ -74,6 +78,8 @@ export class OpenRead {
   pins = 0;
   /** Set while its transaction waits. It can then no longer commit. */
   onChanged: ((cause: TupleId | 0) => void) | undefined;
+  /** Called when it can no longer commit, at least once. */
+  onEnded: (() => void) | undefined;
   listeners: Listener[] = [];
   /** See `ReadSet.hasStates`. */
   hasNewStates = false;
@@ -136,6 +142,11 @@ export class OpenReads implements RowObserver {
     // A client can repeat a check.
     const reads = found.length > 1 ? [...new Set(found)] : found;
     return reads.length > 0 && this.#hasLostTuple(reads) ? undefined : reads;
+  }
+
+  /** Whether nothing has changed what these reads depend on. */
+  areValid(reads: readonly OpenRead[]): boolean {
+    return !reads.some(({ isClosed }) => isClosed) && !this.#hasLostTuple(reads);
   }
 
   idOf({ counter }: OpenRead): ReadId {
@@ -217,6 +228,7 @@ export class OpenReads implements RowObserver {
     for (const listener of read.listeners) this.#byTemplate.remove(listener);
     read.listeners = [];
     read.isClosed = true;
+    read.onEnded?.();
   }
 
   closeAll(space: SpaceId, ids: readonly ReadId[]): void {
@@ -263,6 +275,7 @@ export class OpenReads implements RowObserver {
     }
     for (const read of reads ?? []) {
       read.onChanged = changed;
+      read.onEnded?.();
       this.#unreserve(read);
       charges.set(read, chargeOfRead(read, 'waits'));
       // Q9 reruns a waiter with a need less often.

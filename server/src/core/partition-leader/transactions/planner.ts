@@ -52,6 +52,10 @@ export interface Planning {
   /** Which of several matches an increment should change, if it has the choice. */
   readonly prefers?: ((row: Row, action: IncrementAction) => boolean) | undefined;
   readonly caller?: SearchCaller | undefined;
+  /** A plan of earlier changes, to add these to. After a search of several turns, the result is a new plan of them all. */
+  readonly before?: { readonly plan: Plan; readonly changes: readonly PartChange[] };
+  /** The `additionsOf` the whole transaction, if these changes are only some of it. */
+  readonly additions?: readonly number[];
   /** Called before a search that needs more turns. If it returns false, the planning ends without a result. */
   readonly mayWait?: (freesRoom: boolean) => boolean;
 }
@@ -86,6 +90,7 @@ class Planner {
   readonly #candidates = new Map<Template, Candidates>();
   readonly #slowSearches = new Map<Template, number>();
   #comparedEnd = 0;
+  #isRepeated = false;
 
   constructor(context: LeaderContext, planning: Planning, done: (planned: Planned) => void) {
     this.#context = context;
@@ -95,18 +100,21 @@ class Planner {
 
   run(): void {
     const planned = this.#plan();
+    this.#isRepeated = true;
     if (planned !== 'searches') this.#done(planned);
   }
 
   #plan(): Planned | 'searches' {
     const { state, limits, openReads } = this.#context;
-    const { space, isForRead, reads = [] } = this.#planning;
-    const requested = this.#withTakes();
+    const { space, isForRead, reads = [], before, changes: added } = this.#planning;
+    const isContinued = before !== undefined && !this.#isRepeated;
+    const requested = this.#withTakes(
+      before === undefined || isContinued ? added : [...before.changes, ...added],
+    );
     if (requested === undefined) return { kind: 'stale' };
     let work = partWork(state, { space, changes: requested });
-    const plan = new Plan(state, space, isForRead, () =>
-      flatMap(reads, (id) => openReads.get(space, id)?.set ?? []),
-    );
+    const readSets = () => flatMap(reads, (id) => openReads.get(space, id)?.set ?? []);
+    const plan = isContinued ? before.plan : new Plan(state, space, isForRead, readSets);
     const changes: PartChange[] = [];
     matching.bytes += requested.length * lookupBytes;
     this.#comparedEnd = matching.bytes + limits.entryWorkMax;
@@ -158,11 +166,10 @@ class Planner {
   }
 
   /** Replaces each take by a change for each of its tuples. Undefined if its read is no longer valid. */
-  #withTakes(): readonly PartChange[] | undefined {
-    const { space, changes } = this.#planning;
+  #withTakes(changes: readonly PartChange[]): readonly PartChange[] | undefined {
     if (!changes.some(({ action }) => action.kind === 'take')) return changes;
+    const { space, additions = additionsOf(changes) } = this.#planning;
     const all: PartChange[] = [];
-    const additions = additionsOf(changes);
     for (const change of changes) {
       const { action, position } = change;
       if (action.kind !== 'take') {

@@ -34,13 +34,13 @@ import { contentBytes, described } from '../../partition/jobs/described.ts';
 import { canBeTaken } from '../../partition/jobs/job-life.ts';
 import { comparePositions, noKey, sortKey } from '../../partition/store/order.ts';
 import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
-import { type Draft, exists, type Plan } from '../../partition/transactions/plan.ts';
+import { type Draft, exists } from '../../partition/transactions/plan.ts';
 import { firstWrittenAtMs } from '../../partition/tuples/write.ts';
 import { answerTooLarge, lockedTooLong, rejectionOfMemory } from '../context/admission.ts';
 import { awaitIntents, queuesOfSpace } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
-import { type OpenRead, type ReadSet, useOf } from '../context/open-reads.ts';
+import { noReadSet, type OpenRead, type ReadSet, useOf } from '../context/open-reads.ts';
 import { countAnswerRow, rowBytes } from '../search/comparison-budget.ts';
 import { everything } from '../search/conditions.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
@@ -53,12 +53,14 @@ import { rankOf } from '../tuples/rank.ts';
 import { type KeyedRow, knownCount, lookUp } from '../tuples/reads.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
 import { demandOf } from '../wait-queue/lane.ts';
-import { aheadOf, noScope, type Reservation, type Scope } from '../wait-queue/reservations.ts';
+import { aheadOf, type Reservation, type Scope } from '../wait-queue/reservations.ts';
 import { namesStrictTag, withoutBounds } from '../waiters/needs.ts';
 import { fingerprintOf } from '../waiters/waiter-searches.ts';
 import type { Visitor, WaitingTransactions } from '../waiters/waiting-transactions.ts';
+import { KeptRuns } from './kept-runs.ts';
 import { KeptSearches } from './kept-searches.ts';
-import { additionsOf, planChanges } from './planner.ts';
+import { type OwnChanges, Run } from './run.ts';
+import type { Subject } from './subjects.ts';
 
 /** A reservation lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
 const reservationMs = 200;
@@ -71,7 +73,6 @@ const reservedGuardsMax = 16;
 const buildPauseMs = 20;
 
 const offsets = new FieldOffsets();
-const nothing: ReadSet = merge(noScope, { absent: [] });
 
 /** A read on its way to an answer. */
 interface PendingRead {
@@ -89,6 +90,12 @@ interface PendingRead {
   hasAwaitedIntents?: boolean;
 }
 
+/** The changes of a transaction as one of its reads sees them. */
+interface View extends OwnChanges {
+  readonly run: Run;
+  readonly subject: Subject;
+}
+
 /** A tuple as the transaction sees it: unchanged, or with new contents. */
 type Seen = Row | Draft;
 
@@ -100,6 +107,7 @@ interface Choice {
 }
 
 export class TransactionReads {
+  readonly runs: KeptRuns;
   readonly #context: LeaderContext;
   /** By router and call. */
   readonly #pending = new Map<string, PendingRead>();
@@ -110,6 +118,7 @@ export class TransactionReads {
     this.#context = context;
     this.#waiters = waiters;
     this.#kept = new KeptSearches(context);
+    this.runs = new KeptRuns(context);
   }
 
   get needsTicks(): boolean {
@@ -139,14 +148,15 @@ export class TransactionReads {
     };
     this.cancel(from, message.call);
     // A take can free room. The reserve also lets a transaction that has begun reach its commit.
-    const freesRoom = transaction.takes || transaction.changes.length > 0;
+    const freesRoom = takes || transaction.changes.length > 0 || transaction.flushed !== undefined;
     const noRoom = rejectionOfMemory(this.#context, space, useOf(transaction), freesRoom);
     if (noRoom !== undefined) {
       this.#context.answer(from, message.call, noRoom);
       return;
     }
     this.#pending.set(callKey(from, message.call), call);
-    if (takes) this.#context.openReads.keepOnly(space, age, takesOf(transaction));
+    const run = takes && this.runs.runOf(space, transaction);
+    if (run instanceof Run) this.#context.openReads.keepOnly(space, age, run.takes);
     if (transaction.takes && transaction.conflicts === 0) this.#plan(call);
     else this.#awaitTurn(call);
     if (!call.isOver) this.#context.charges.set(call, chargeOf(message, useOf(transaction)));
@@ -223,22 +233,30 @@ export class TransactionReads {
   #plan(call: PendingRead): void {
     if (call.isOver) return;
     const { space, transaction, message } = call;
+    // A definition can change while the read waits, so get the run only now.
+    const run = this.runs.runOf(space, transaction);
+    if (!(run instanceof Run)) {
+      this.#fail(call, run);
+      return;
+    }
+    const subject =
+      message.kind === 'get'
+        ? run.subjects.ofKeys(message.keys)
+        : run.subjects.ofTemplate(templateOf(message));
     const caller = { router: call.from, call: message.call };
-    planChanges(
-      this.#context,
-      { space, changes: transaction.changes, isForRead: true, caller },
-      (planned) => {
-        if (planned.kind !== 'planned')
-          this.#fail(
-            call,
-            describeRejection(planned.kind === 'veto' ? planned.rejection : rejected('conflict')),
-          );
-        else if (message.kind === 'get') this.#get(call, message, planned.plan);
-        else if (message.kind === 'count') this.#count(call, message, planned.plan);
-        else if (transaction.takes) this.#take(call, message.query, planned.plan);
-        else this.#read(call, message, planned.plan);
-      },
-    );
+    const { changeCount: end = Number.POSITIVE_INFINITY } = transaction;
+    run.plan({ subject, end, caller }, (planned) => {
+      if (planned.kind !== 'planned') {
+        const rejection = planned.kind === 'veto' ? planned.rejection : rejected('conflict');
+        this.#fail(call, describeRejection(rejection));
+        return;
+      }
+      const view = merge(planned, { run, subject });
+      if (message.kind === 'get') this.#get(call, message, view);
+      else if (message.kind === 'count') this.#count(call, message, view);
+      else if (transaction.takes) this.#take(call, message.query, view);
+      else this.#read(call, message, view);
+    });
   }
 
   // Keys
@@ -262,7 +280,7 @@ export class TransactionReads {
     return row !== noRow && this.#context.state.tuples.rows.isPresent(row);
   }
 
-  #get(call: PendingRead, message: Get, plan: Plan): void {
+  #get(call: PendingRead, message: Get, view: View): void {
     const keys = this.#keysOf(message);
     if ('cause' in keys) {
       this.#fail(call, describeRejection(keys));
@@ -272,21 +290,22 @@ export class TransactionReads {
     const seen: Seen[] = [];
     const missing: number[] = [];
     for (const [position, { key, row }] of found.entries()) {
-      const draft = plan.draftOfKey(key) ?? (this.#isPresent(row) ? plan.draftOf(row) : undefined);
+      const draft =
+        view.plan.draftOfKey(key) ?? (this.#isPresent(row) ? view.plan.draftOf(row) : undefined);
       if (draft ? exists(draft) : this.#isPresent(row)) seen.push(draft?.contents ? draft : row);
       else missing.push(position);
     }
     const tuples = this.#described(seen);
     if (tuples.length < seen.length) this.#fail(call, answerTooLarge);
-    else this.#answer(call, set, { kind: 'found', tuples, missing });
+    else this.#answer(call, view, set, { kind: 'found', tuples, missing });
   }
 
   // Templates
 
-  #read(call: PendingRead, { query, states }: Read, plan: Plan): void {
+  #read(call: PendingRead, { query, states }: Read, view: View): void {
     const { template, max, order } = query;
     // If its own changes decide what it finds, only it can know what it waits for. So it waits for any change.
-    const canQueue = call.transaction.willWait && !this.#changesAny(plan, withoutBounds(template));
+    const canQueue = call.transaction.willWait && !this.#changesAny(view, withoutBounds(template));
     const isPromised = (row: Row): boolean =>
       canQueue === true &&
       this.#waiters.count > 0 &&
@@ -294,11 +313,11 @@ export class TransactionReads {
     // With an order, it must not get a later match instead.
     const filter = (row: Row): boolean =>
       order !== undefined || !canQueue || !this.#isMatch(row, template) || !isPromised(row);
-    this.#search(call, plan, merge(query, { states, ...(canQueue && { filter }) }), (search) => {
-      const found = this.#first(query, [...search.rows(), ...changedMatches(plan, template)]);
+    this.#search(call, view, merge(query, { states, ...(canQueue && { filter }) }), (search) => {
+      const found = this.#first(query, [...search.rows(), ...changedMatches(view, template)]);
       if (canQueue && found.every((seen) => typeof seen === 'number' && isPromised(seen))) {
         const shortage = this.#shortage(query, 0, 0);
-        this.#answer(call, nothing, { kind: 'found', tuples: [], shortage });
+        this.#answer(call, view, noReadSet, { kind: 'found', tuples: [], shortage });
         return;
       }
       if (this.#awaitsReaders(call, this.#tuplesOf(found))) return;
@@ -309,7 +328,7 @@ export class TransactionReads {
         found.length === max && order === undefined
           ? this.#tuplesOf(found)
           : merge(matchesIn(template, states, query.failed), { range });
-      this.#answer(call, set, {
+      this.#answer(call, view, set, {
         kind: 'found',
         tuples,
         isCut: tuples.length < found.length || undefined,
@@ -322,7 +341,7 @@ export class TransactionReads {
   }
 
   /** Whether the transaction has changed a stored match. */
-  #changesAny({ drafts }: Plan, template: Template): boolean {
+  #changesAny({ drafts }: View, template: Template): boolean {
     return drafts.some(
       ({ row }) => row !== noRow && this.#context.state.tuples.matches(row, template),
     );
@@ -356,20 +375,20 @@ export class TransactionReads {
     return { nowMs: ports.timestampMs(), taken, written, isStrict };
   }
 
-  #count(call: PendingRead, message: Count, plan: Plan): void {
+  #count(call: PendingRead, message: Count, view: View): void {
     const { space, summed, states, failed } = message;
     const template = templateOf(message);
     const set = matchesIn(template, states, failed);
-    const count = plan.drafts.length === 0 ? knownCount(this.#context.state, message) : undefined;
+    const count = view.drafts.length === 0 ? knownCount(this.#context.state, message) : undefined;
     if (count !== undefined) {
-      this.#answer(call, set, { kind: 'counted', count });
+      this.#answer(call, view, set, { kind: 'counted', count });
       return;
     }
     const query = { space, template, summed, states, failed, max: Number.POSITIVE_INFINITY };
-    this.#search(call, plan, query, (search) => {
-      const own = changedMatches(plan, template).map(bytesOf);
+    this.#search(call, view, query, (search) => {
+      const own = changedMatches(view, template).map(bytesOf);
       const sum = summed && search.sum(own);
-      this.#answer(call, set, {
+      this.#answer(call, view, set, {
         kind: 'counted',
         count: search.count + own.length,
         sum,
@@ -378,11 +397,10 @@ export class TransactionReads {
   }
 
   /** Searches the tuples that the transaction has not changed. */
-  #search(call: PendingRead, plan: Plan, query: SearchQuery, done: (search: Search) => void): void {
+  #search(call: PendingRead, view: View, query: SearchQuery, done: (search: Search) => void): void {
     const { limits, state } = this.#context;
-    const changed = new Set(plan.drafts.map(({ tuple }) => tuple));
     const filter = (row: Row): boolean =>
-      !changed.has(state.tuples.idOf(row)) && (query.filter?.(row) ?? true);
+      view.plan.draftOf(row)?.tuple !== state.tuples.idOf(row) && (query.filter?.(row) ?? true);
     const { procedure } = call.transaction;
     const key =
       procedure === undefined ? undefined : `${call.message.kind} ${callKey(call.from, procedure)}`;
@@ -398,17 +416,18 @@ export class TransactionReads {
       kept?.restart();
       this.#reserveNothing(call);
     }
-    this.#continue(call, plan, search, () => {
+    this.#continue(call, view, search, () => {
       done(search);
       if (key !== undefined) this.#kept.add(key, search);
     });
   }
 
   /** Runs a search over several turns. */
-  #continue(call: PendingRead, plan: Plan, search: SlicedSearch, done: () => void): void {
+  #continue(call: PendingRead, view: View, search: SlicedSearch, done: () => void): void {
     const { searches, openReads } = this.#context;
+    view.run.giveUp(view.plan);
     // The plan refers to rows, which can be reused once their tuples are gone. So watch those tuples during the search.
-    const planned = openReads.open(call.space, this.#tuplesOf(plan.drafts));
+    const planned = openReads.open(call.space, this.#tuplesOf(view.drafts));
     searches.add({ router: call.from, call: call.message.call }, search, () => {
       if (planned.isClosed) this.#fail(call, describeRejection(rejected('conflict')));
       else done();
@@ -424,12 +443,12 @@ export class TransactionReads {
 
   // Takes
 
-  #take(call: PendingRead, query: Query, plan: Plan): void {
+  #take(call: PendingRead, query: Query, view: View): void {
     const { state, limits, queues } = this.#context;
     const { order, max } = query;
     const { visitor, transaction } = call;
-    const finder = this.#finderFor(call, query, plan);
-    const isUnchanged = (row: Row): boolean => plan.draftOf(row) === undefined;
+    const finder = this.#finderFor(call, query, view);
+    const isUnchanged = (row: Row): boolean => view.plan.draftOf(row) === undefined;
     const isOpen = (row: Row): boolean =>
       isUnchanged(row) &&
       !(transaction.willWait && this.#waiters.isOnItsWay(visitor, state.tuples.idOf(row)));
@@ -437,7 +456,7 @@ export class TransactionReads {
       this.#withOwnReservation(call, () => findChoice(using, query, isOpen));
     const atOnce = order === undefined ? choose(finder) : undefined;
     if (atOnce !== undefined) {
-      this.#choose(call, query, plan, atOnce);
+      this.#choose(call, query, view, atOnce);
       return;
     }
     const search = new TakeSearch(this.#context, query, {
@@ -452,16 +471,16 @@ export class TransactionReads {
       const locked = this.#withOwnReservation(call, () =>
         rows.slice(0, Math.max(max, last)).find((row) => !finder.isUnlocked(row)),
       );
-      if (locked === undefined) this.#choose(call, query, plan, choice);
+      if (locked === undefined) this.#choose(call, query, view, choice);
       else this.#awaitTuple(call, state.tuples.idOf(locked));
     };
     if (order !== undefined && search.begin(limits.searchSliceRows * rowBytes)) done();
-    else this.#continue(call, plan, search, done);
+    else this.#continue(call, view, search, done);
   }
 
-  #finderFor({ visitor, transaction }: PendingRead, { min, max }: Query, plan: Plan): Finder {
+  #finderFor({ visitor, transaction }: PendingRead, { min, max }: Query, view: View): Finder {
     const { handsOver, isOnlyPartition } = transaction;
-    const gone = flatMap(plan.drafts, ({ row, isTaken }) => (isTaken ? row : []));
+    const gone = flatMap(view.drafts, ({ row, isTaken }) => (isTaken ? row : []));
     const reserved = new Set(visitor.waiter?.reservation?.scope.tuples);
     return new Finder(this.#context, {
       isAhead: aheadOf(visitor),
@@ -485,19 +504,19 @@ export class TransactionReads {
    * Chooses and reserves the tuples of a take. Before it answers with too few, it waits for matches that other calls may
    * still release.
    */
-  #choose(call: PendingRead, query: Query, plan: Plan, { free, more }: Choice): void {
+  #choose(call: PendingRead, query: Query, view: View, { free, more }: Choice): void {
     const { state } = this.#context;
     const { space, template, max } = query;
     if (this.#buries(call, query, free)) return;
-    const waiting = this.#awaitingTurn(space, plan);
-    const own = changedMatches(plan, template).filter((draft) => this.#isReady(draft));
+    const waiting = this.#awaitingTurn(space, view);
+    const own = changedMatches(view, template).filter((draft) => this.#isReady(draft));
     const runnable = own.filter((draft) => !waiting.has(draft));
-    const found = this.#withOwn(query, plan, free, runnable, more?.isEnough === true);
+    const found = this.#withOwn(query, view, free, runnable, more?.isEnough === true);
     const isShort = found.length < max && more?.isEnough === false;
     if (isShort && this.#awaitsMore(call, more, state.intents.changersOf(space, template))) return;
     if (isShort && this.#awaitsReceipt(call, query)) return;
     const tuples = this.#described(found);
-    const additions = additionsOf(call.transaction.changes);
+    const { additions } = view.run;
     const taken = found
       .slice(0, tuples.length)
       .map((seen) =>
@@ -511,19 +530,25 @@ export class TransactionReads {
       isHeldBack: runnable.length < own.length || this.#mayHoldBack(query),
     };
     const range = isShort ? undefined : this.#rangeOf(query, found);
-    const set = merge(this.#tuplesOf(found), { templates, range, taken, ...lacking });
+    const set = merge(this.#tuplesOf(found), {
+      templates,
+      range,
+      taken,
+      takenTag: view.subject.tag,
+      ...lacking,
+    });
     // These tuples may hold back others, which its next read then finds.
     const { willWait, handsOver } = call.transaction;
     const mustWait = lacking && willWait && (handsOver || !lacking.isHeldBack || free.length === 0);
-    const shortage = mustWait ? this.#shortageOfTake(query, plan, found) : undefined;
+    const shortage = mustWait ? this.#shortageOfTake(query, view, found) : undefined;
     const { waiter } = call.visitor;
     if (waiter?.isSpread) waiter.seen = fingerprintOf(free);
     // The router must not put later tuples of other partitions in the place of those that do not fit.
     const isCut = tuples.length < (isShort ? found.length : max) || undefined;
     const ranks = query.order
       ? undefined
-      : { all: this.#ranksOf(query, plan, found.slice(0, tuples.length)) };
-    this.#answer(call, set, { kind: 'found', tuples, isCut, ranks, shortage });
+      : { all: this.#ranksOf(query, view, found.slice(0, tuples.length)) };
+    this.#answer(call, view, set, { kind: 'found', tuples, isCut, ranks, shortage });
   }
 
   /** Semantics 5.27: a commit cannot take an ending job. So the take ends it, and looks again. */
@@ -536,17 +561,17 @@ export class TransactionReads {
     return tuples !== undefined;
   }
 
-  #shortageOfTake(query: Query, plan: Plan, found: readonly Seen[]): Shortage {
+  #shortageOfTake(query: Query, view: View, found: readonly Seen[]): Shortage {
     const { tuples } = this.#context.state;
     const wasMatch = ({ row }: Draft): boolean =>
       row !== noRow && tuples.rows.isReady(row) && tuples.matches(row, query.template);
     const own = new Set(found.filter((seen) => typeof seen !== 'number'));
-    const taken = plan.drafts.filter((draft) => !own.has(draft) && wasMatch(draft));
+    const taken = view.drafts.filter((draft) => !own.has(draft) && wasMatch(draft));
     return this.#shortage(query, taken.length, [...own].filter((each) => !wasMatch(each)).length);
   }
 
   /** In a queue, the transaction's own tuples come last, as in `#withOwn`. */
-  #ranksOf(query: Query, plan: Plan, all: readonly Seen[]): Rank[] {
+  #ranksOf(query: Query, view: View, all: readonly Seen[]): Rank[] {
     const { tuples } = this.#context.state;
     const timestampMs = this.#context.ports.timestampMs();
     const isQueue = this.#context.queues.plan(query.space, query.template) !== undefined;
@@ -555,7 +580,7 @@ export class TransactionReads {
       const { row } = seen;
       return {
         isLaterStage: false,
-        alternative: alternativeOf(seen, query, plan),
+        alternative: alternativeOf(seen, query, view),
         key: keyOf(0),
         writtenAtMs:
           isQueue || row === noRow ? timestampMs : firstWrittenAtMs(tuples.idOf(row), timestampMs),
@@ -567,7 +592,7 @@ export class TransactionReads {
   /** The first of these tuples and of the transaction's own matches. `isCut`: more stored ones follow these. */
   #withOwn(
     query: Query,
-    plan: Plan,
+    view: View,
     free: readonly TupleId[],
     own: readonly Draft[],
     isCut: boolean,
@@ -581,7 +606,7 @@ export class TransactionReads {
       if (template.ranked === undefined) return sorted.slice(0, max);
       return sorted
         .toSorted(
-          (one, other) => alternativeOf(one, query, plan) - alternativeOf(other, query, plan),
+          (one, other) => alternativeOf(one, query, view) - alternativeOf(other, query, view),
         )
         .slice(0, max);
     }
@@ -650,11 +675,11 @@ export class TransactionReads {
   }
 
   /** The transaction's new tuples that wait for an older one of their key, and its changed ones whose turn has not come. */
-  #awaitingTurn(space: SpaceId, plan: Plan): ReadonlySet<Draft> {
+  #awaitingTurn(space: SpaceId, view: View): ReadonlySet<Draft> {
     const { queues } = this.#context;
     const followsOlder = queues.orderOfNew(space);
     return new Set(
-      plan.drafts.filter(({ row, kind, contents }) => {
+      view.drafts.filter(({ row, kind, contents }) => {
         if (contents === undefined) return false;
         if (row === noRow) return followsOlder(contents.bytes);
         return kind !== 'rewrite' && queues.isHeldBack(row);
@@ -745,23 +770,22 @@ export class TransactionReads {
     const ids = flatMap(all, (seen) =>
       typeof seen === 'number' ? tuples.idOf(seen) : (seen.tuple ?? []),
     );
-    return merge(nothing, { tuples: ids });
+    return merge(noReadSet, { tuples: ids });
   }
 
   /**
-   * Registers the read and answers it. The leadership need not be confirmed (L2), because the commit does that. If the
-   * transaction has increments or updates, the read also depends on the matches of their templates.
+   * Registers the read and answers it. The leadership need not be confirmed (L2), because the commit does that. If it has
+   * seen increments or updates, the read also depends on the matches of their templates.
    */
-  #answer(call: PendingRead, found: ReadSet, answer: Found | Counted): void {
+  #answer(call: PendingRead, { run, guards }: View, found: ReadSet, answer: Found | Counted): void {
     const { openReads } = this.#context;
     const { space, from, message, reservation } = call;
-    const { conflicts, takes, changes, readOnlyUser, earlier } = call.transaction;
-    // An earlier read is no longer valid. With this answer, the function could see a state that never existed.
-    if (earlier?.some((id) => openReads.get(space, id) === undefined)) {
+    const { conflicts, takes, readOnlyUser } = call.transaction;
+    // With this answer, the function could see a state that never existed.
+    if (run.isVoid) {
       this.#fail(call, describeRejection(rejected('conflict')));
       return;
     }
-    const guards = flatMap(changes, ({ action }) => ('template' in action ? action.template : []));
     const set = merge(found, { templates: [...found.templates, ...guards] });
     if (!this.#end(call)) return;
     const read = openReads.open(space, set, readOnlyUser);
@@ -823,14 +847,8 @@ function findChoice(finder: Finder, query: Query, filter: RowFilter): Choice | u
 }
 
 /** The position of the first preferred alternative that matches. 0 without preferences. */
-function alternativeOf(seen: Seen, { template }: Query, plan: Plan): number {
-  return template.ranked?.findIndex((each) => plan.matches(seen, each)) ?? 0;
-}
-
-/** How many tuples a transaction has taken so far, by the counters of their reads. */
-function takesOf({ changes }: Reading): ReadonlyMap<number, number> {
-  const reads = flatMap(changes, ({ action }) => (action.kind === 'take' && action.read) || []);
-  return new Map(reads.map(({ counter, taken }) => [counter, taken]));
+function alternativeOf(seen: Seen, { template }: Query, view: View): number {
+  return template.ranked?.findIndex((each) => view.plan.matches(seen, each)) ?? 0;
 }
 
 function templateOf(message: Read | Count): Template {
@@ -838,13 +856,13 @@ function templateOf(message: Read | Count): Template {
 }
 
 function matchesOf(template: Template): ReadSet {
-  return merge(nothing, { templates: [template] });
+  return merge(noReadSet, { templates: [template] });
 }
 
 /** The matches among the tuples that a transaction has added or changed. */
-function changedMatches(plan: Plan, template: Template): Draft[] {
-  return plan.drafts.filter(
-    (draft) => draft.contents !== undefined && plan.matches(draft, template),
+function changedMatches(view: View, template: Template): Draft[] {
+  return view.drafts.filter(
+    (draft) => draft.contents !== undefined && view.plan.matches(draft, template),
   );
 }
 

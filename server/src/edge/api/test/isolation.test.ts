@@ -80,6 +80,7 @@ function probesOf(space: string, guesses: Guesses): Omit<Probes, 'exchange'> {
     listWaitQueues: [{ space }, ...claims.map(({ tupleId: jobId }) => ({ space, jobId }))],
     count: [{ space }, ...takes.map((transaction) => ({ space, template: jobs, transaction }))],
     aggregate: [{ space, template: accounts, kind: contract.AggregateKind.MAX, field: '2' }],
+    flush: checks.map((check) => ({ space, transaction: { checks: [check] } })),
     get: [{ space, tag: account, keys: [encodeValue('known')] }],
     read: [
       search,

@@ -399,6 +399,10 @@ export const toLeaders: Makers<ToLeader> = {
     keys: several(prng, 1, key),
     transaction: maybe(prng, reading),
   }),
+  flush: (prng) => ({
+    ...{ kind: 'flush', call: call(prng), space: space(prng) },
+    transaction: { ...reading(prng), flushed: readId(prng), changeCount: prng.below(99) },
+  }),
   validate: (prng) => ({
     ...{ kind: 'validate', call: call(prng), space: space(prng), age: wide(prng) },
     ...{ reads: several(prng, 0, readId), waits: flag(prng) },

@@ -45,7 +45,7 @@ const namedTwice = 'an earlier change has the same claim; use `tx.complete` only
 /** Returns the parts, beginning with that of the home, or why a change is invalid. */
 export function partsOf(
   space: RoutedSpace,
-  { changes, reads }: RequestedTransaction,
+  { changes, reads, flushed }: RequestedTransaction,
 ): readonly RequestedPart[] | Failure {
   const parts = new Map<PartitionId, GrowingPart>();
   const partIn = (partition: PartitionId): GrowingPart => {
@@ -55,7 +55,8 @@ export function partsOf(
   };
   let home: Placed | undefined;
   const claimed = new Set<TupleId>();
-  for (const [position, change] of changes.entries()) {
+  for (const [at, change] of changes.entries()) {
+    const position = (flushed?.changes ?? 0) + at;
     const field = `transaction.changes[${position}]`;
     if (change.kind === 'claim') {
       if (claimed.has(change.claim.tuple)) return invalid('REQUEST_INVALID', field, namedTwice);

@@ -1,9 +1,8 @@
 /** What a get, a read or a count does in addition if it belongs to a transaction (protocol T1). */
 
-import type { Template } from '@tuplet/proto';
 import { merge } from '../../../base/collections.ts';
 import { groupBy } from '../../../base/group-by.ts';
-import type { CallId, PartitionId, Slot, SpaceId, TupleId } from '../../../base/ids.ts';
+import type { CallId, PartitionId, SpaceId, TupleId } from '../../../base/ids.ts';
 import { neededMax } from '../../../base/limits.ts';
 import type {
   Counted,
@@ -12,7 +11,7 @@ import type {
   RequestedPart,
   Shortage,
 } from '../../../schema/gen/coordination.ts';
-import type { Need, PartChange, Place, ReadId } from '../../../schema/gen/log.ts';
+import type { Need, Place, ReadId } from '../../../schema/gen/log.ts';
 import type { CallPorts } from '../call.ts';
 import { type Failure, isFailure } from '../failure.ts';
 import type { Answer, RequestedTransaction } from '../request.ts';
@@ -22,8 +21,6 @@ import { leave, nextPlace } from './places.ts';
 
 /** What a call reads. */
 interface Scope {
-  /** Undefined: all. */
-  readonly slots: readonly Slot[] | undefined;
   readonly takes?: boolean | undefined;
   /** See Reading. */
   readonly isOnlyPartition?: boolean | undefined;
@@ -33,11 +30,18 @@ interface Scope {
   readonly awaited?: (Pick<Need, 'template' | 'claim'> & { readonly min: number }) | undefined;
 }
 
+const layoutChanged: Failure = {
+  reason: 'CONFLICT',
+  message: 'a partition has split or merged since the transaction has flushed its changes',
+};
+
 export class TransactionRead {
   readonly #space: RoutedSpace;
   readonly #parts: readonly RequestedPart[];
   readonly #reading: Omit<Reading, 'changes'>;
   readonly #scope: Scope;
+  /** The runs that partitions keep for the transaction. */
+  readonly #runs: readonly ReadId[];
   /** The answers so far, with the tuples that each has found. */
   readonly #answers: { readonly read: ReadId; readonly tuples: readonly TupleId[] }[] = [];
   readonly #shortages: Shortage[] = [];
@@ -47,7 +51,9 @@ export class TransactionRead {
     parts: readonly RequestedPart[],
     reading: Omit<Reading, 'changes'>,
     scope: Scope,
+    runs: readonly ReadId[],
   ) {
+    this.#runs = runs;
     this.#space = space;
     this.#parts = parts;
     this.#reading = reading;
@@ -59,9 +65,11 @@ export class TransactionRead {
     ports: CallPorts,
     space: RoutedSpace,
     transaction: RequestedTransaction,
-    scope: Scope,
+    scope: Scope = {},
   ): TransactionRead | Failure {
     const { age = ports.ageOfNow(), conflicts, procedure, lastAttemptMs, handsOver } = transaction;
+    const { flushed, changes } = transaction;
+    if (flushed !== undefined && flushed.layout !== space.layout) return layoutChanged;
     const parts = partsOf(space, transaction);
     if (isFailure(parts)) return parts;
     return new TransactionRead(
@@ -78,8 +86,11 @@ export class TransactionRead {
         readOnlyUser: transaction.readOnlyUser,
         place: transaction.place,
         willWait: scope.awaited !== undefined || undefined,
+        changeCount: flushed && (flushed.changes ?? 0) + changes.length,
+        user: transaction.user,
       },
       scope,
+      flushed?.reads ?? [],
     );
   }
 
@@ -87,25 +98,19 @@ export class TransactionRead {
     return this.#reading.takes;
   }
 
-  /** What the message to a partition says about the transaction. */
+  /** Those that have its changes or its earlier reads. */
+  get partitions(): readonly PartitionId[] {
+    return this.#parts.map(({ partition }) => partition);
+  }
+
+  /** What the message to a partition says about the transaction. Reads still find claimed and cancelled tuples. */
   readingIn(partition: PartitionId): Reading {
     const { changes = [], reads } = this.#parts.find((part) => part.partition === partition) ?? {};
-    const relevant = changes.filter((change) => this.#canAffect(change));
-    return merge(this.#reading, { changes: relevant, ...(reads?.length && { earlier: reads }) });
-  }
-
-  /** A read depends on all that the increments and updates before it can change, so it only gets those that matter. */
-  #canAffect({ action }: PartChange): boolean {
-    if ('template' in action) return this.#sharesSlot(action.template);
-    return action.kind !== 'claim' && action.kind !== 'cancel';
-  }
-
-  #sharesSlot(template: Template): boolean {
-    const { slots } = this.#scope;
-    return (
-      slots === undefined ||
-      (this.#space.slotsOf(template)?.some((slot) => slots.includes(slot)) ?? true)
-    );
+    return merge(this.#reading, {
+      changes: changes.filter(({ action: { kind } }) => kind !== 'claim' && kind !== 'cancel'),
+      earlier: reads?.length ? reads : undefined,
+      flushed: this.#runs.find((run) => run.partition === partition),
+    });
   }
 
   add(answer: Found | Counted): void {

@@ -48,9 +48,9 @@ final class Committer {
     long longestRunNanos = 0;
     TupletException conflict = null;
     for (int conflicts = 0; ; ) {
-      var run = new Transaction(space, id, conflicts, place);
-      if (conflicts > 0)
-        run.encoded.setLongestRun(Values.duration(Duration.ofNanos(longestRunNanos)));
+      var header = dev.tuplet.v1.Transaction.newBuilder().setId(id).setConflicts(conflicts);
+      if (conflicts > 0) header.setLongestRun(Values.duration(Duration.ofNanos(longestRunNanos)));
+      var run = new Transaction(space, header.setPlace(place));
       try {
         V result = apply(run, body);
         long sentNanos = System.nanoTime();

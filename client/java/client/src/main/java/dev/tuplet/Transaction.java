@@ -4,6 +4,7 @@ import com.google.protobuf.ByteString;
 import com.google.protobuf.Message;
 import dev.tuplet.v1.Change;
 import dev.tuplet.v1.Delete;
+import dev.tuplet.v1.FlushRequest;
 import dev.tuplet.v1.Increment;
 import dev.tuplet.v1.JobCancellation;
 import dev.tuplet.v1.ReadRequest;
@@ -63,11 +64,19 @@ public final class Transaction extends Reads {
     }
   }
 
-  /** The leader plans all earlier takes again for each read, so more would only time out. */
+  /** The most tuples of one {@code takeMany}, as of the changes in a commit. */
   private static final int TAKEN_MAX = 10_000;
 
+  /** A read repeats at most this many changes and checks. With more, the run flushes them first. */
+  private static final int REPEATED_MAX = 32;
+
   final dev.tuplet.v1.Transaction.Builder encoded;
+
+  /** What its commit must pass: the checks of its reads, and that of its last flush. */
   final List<ByteString> checks = new ArrayList<>();
+
+  /** What the next read must say: the header, the last flush, and what has come since. */
+  private final dev.tuplet.v1.Transaction.Builder unflushed;
 
   /** The claims of {@link #complete}. */
   final List<Claim<?>> claims = new ArrayList<>();
@@ -95,10 +104,11 @@ public final class Transaction extends Reads {
   /** The ids of the jobs that it cancels. */
   private final Set<Long> cancelled = new HashSet<>();
 
-  Transaction(Space space, long id, int conflicts, ByteString place) {
+  /** {@code header} has no changes and no checks. */
+  Transaction(Space space, dev.tuplet.v1.Transaction.Builder header) {
     this.space = space;
-    encoded = dev.tuplet.v1.Transaction.newBuilder().setId(id).setConflicts(conflicts);
-    encoded.setPlace(place);
+    encoded = header;
+    unflushed = header.clone();
   }
 
   /**
@@ -355,12 +365,28 @@ public final class Transaction extends Reads {
   Reply call(Message.Builder request) {
     checkOpen();
     Space.checkInterrupt();
+    if (unflushed.getChangesCount() + unflushed.getChecksCount() > REPEATED_MAX) flush();
+    var reply = send(request);
+    var check = checkOf(reply);
+    if (!check.isEmpty()) {
+      checks.add(check);
+      unflushed.addChecks(check);
+    }
+    return reply;
+  }
+
+  private void flush() {
+    var check = send(FlushRequest.newBuilder()).getFlush().getCheck();
+    checks.remove(unflushed.getFlushed());
+    checks.add(check);
+    unflushed.clearChanges().clearChecks().setFlushed(check);
+  }
+
+  private Reply send(Message.Builder request) {
     var field = request.getDescriptorForType().findFieldByName("transaction");
-    request.setField(field, encoded.clone().addAllChecks(checks).build());
+    request.setField(field, unflushed.build());
     try {
-      var reply = Sender.join(space.send(request, Duration.ZERO, space.sender.timeout));
-      if (!checkOf(reply).isEmpty()) checks.add(checkOf(reply));
-      return reply;
+      return Sender.join(space.send(request, Duration.ZERO, space.sender.timeout));
     } catch (TupletException error) {
       if (TupletException.has(error, "CONFLICT")) throw discard(new Discarded(error));
       throw explain(error);
@@ -376,6 +402,7 @@ public final class Transaction extends Reads {
   private Void add(Change.Builder change, Object condition) {
     checkOpen();
     encoded.addChanges(change);
+    unflushed.addChanges(change);
     conditions.add(condition);
     return null;
   }

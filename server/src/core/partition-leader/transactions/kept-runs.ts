@@ -1,0 +1,95 @@
+/** Keeps the runs of long transactions, so that each read brings only what is new (protocol T13). */
+import { limits } from '@tuplet/proto';
+import { merge } from '../../../base/collections.ts';
+import type { RouterId, SpaceId } from '../../../base/ids.ts';
+import { decodeMessage, encodeMessage } from '../../../base/wire-fields.ts';
+import type { Flush, Reading } from '../../../schema/gen/coordination.ts';
+import { readPartChange, writePartChange } from '../../../schema/gen/log.ts';
+import { describeRejection, type RequestRejection, rejected } from '../../../schema/rejections.ts';
+import { rejectionOfMemory } from '../context/admission.ts';
+import type { LeaderContext } from '../context/leader-context.ts';
+import { chargeOfChanges } from '../context/message-bytes.ts';
+import { noReadSet, type OpenRead, useOf } from '../context/open-reads.ts';
+import { Run } from './run.ts';
+
+const conflict = describeRejection(rejected('conflict'));
+const tooLarge: RequestRejection = {
+  reason: 'REQUEST_TOO_LARGE',
+  message: `the changes of the transaction have more than ${limits.messageBytesMax} bytes; divide it into several`,
+};
+
+interface KeptRun {
+  readonly run: Run;
+  /** Checks can be guessed, so only this user can continue it. */
+  readonly user: string | undefined;
+  /** Each holds a part of its memory. */
+  readonly charged: object[];
+  /** The size of its encoded changes. */
+  bytes: number;
+}
+
+export class KeptRuns {
+  readonly #context: LeaderContext;
+  /** A read without an answer stands for each run. So the run ends like its other reads, with its commit or after 30 s. */
+  readonly #all = new Map<OpenRead, KeptRun>();
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  flush(from: RouterId, { call, space, transaction }: Flush): void {
+    const { openReads } = this.#context;
+    const flushed = transaction.flushed ?? openReads.idOf(this.#open(space, transaction));
+    const run = this.runOf(space, merge(transaction, { flushed }));
+    const rejection = run instanceof Run ? run.isVoid && conflict : run;
+    if (rejection && transaction.flushed === undefined) openReads.closeAll(space, [flushed]);
+    this.#context.answer(
+      from,
+      call,
+      rejection
+        ? merge(rejection, { kind: 'rejected' })
+        : { kind: 'found', tuples: [], read: flushed },
+    );
+  }
+
+  /** The run of a read, with all its changes. Without a flush, it serves only this read. */
+  runOf(space: SpaceId, transaction: Reading): Run | RequestRejection {
+    const { changes, earlier, flushed, user } = transaction;
+    if (flushed === undefined) {
+      const run = new Run(this.#context, space, false);
+      run.add(changes, earlier);
+      return run;
+    }
+    const read = this.#context.openReads.get(space, flushed);
+    const kept = read && this.#all.get(read);
+    if (kept === undefined || kept.user !== user) return conflict;
+    // Copy the changes, or they would keep the memory of whole batches of calls.
+    const encoded = kept.run.unknown(changes).map((each) => encodeMessage(writePartChange, each));
+    const bytes = encoded.reduce((sum, { length }) => sum + length, kept.bytes);
+    if (bytes > 2 * limits.messageBytesMax) return tooLarge;
+    const added = encoded.map((each) => decodeMessage(readPartChange, each));
+    if (added.length > 0) {
+      const use = useOf(transaction);
+      const noRoom = rejectionOfMemory(this.#context, space, use, true);
+      if (noRoom !== undefined) return noRoom;
+      this.#context.charges.set(added, chargeOfChanges(space, use, added));
+      kept.charged.push(added);
+      kept.bytes = bytes;
+    }
+    kept.run.add(added, earlier);
+    return kept.run;
+  }
+
+  #open(space: SpaceId, { user, readOnlyUser }: Reading): OpenRead {
+    const { openReads, charges } = this.#context;
+    const read = openReads.open(space, noReadSet, readOnlyUser);
+    const kept = { run: new Run(this.#context, space, true), user, charged: [], bytes: 0 };
+    this.#all.set(read, kept);
+    read.onEnded = () => {
+      this.#all.delete(read);
+      kept.run.end();
+      for (const holder of kept.charged) charges.release(holder);
+    };
+    return read;
+  }
+}
