@@ -120,7 +120,10 @@ test.serial('the reads of a long transaction see exactly its earlier changes [15
       return model;
     });
     const found = await space.readMany(records);
-    t.deepEqual(new Map(found.map(([, key, amount]) => [key, amount])), stored);
+    t.deepEqual(
+      Object.fromEntries(found.map(([, key, amount]) => [key, amount])),
+      Object.fromEntries(stored),
+    );
   }
 });
 
