@@ -41,6 +41,7 @@ export { groupsText } from './groups-text.ts';
 export { type Hash64, hash32, hash64, hashInto } from './hash.ts';
 export { identityOfValue, keyOf, keyOfStored, writeFieldKey, writeKey } from './key.ts';
 export {
+  homeRanks,
   idBase,
   initialPartitionOf,
   KeyedTags,

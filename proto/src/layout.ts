@@ -229,6 +229,23 @@ export class Layout {
   }
 }
 
+/**
+ * The partition of the first change with the highest rank is the home of a commit (protocol T3). The home usually commits
+ * without an intent, so the changes that are most likely to hit contended records rank highest. Only the home
+ * can offset its growth against what other parts remove, so writes rank above deletes.
+ */
+export const homeRanks = {
+  increment: 4,
+  update: 4,
+  put: 3,
+  write: 3,
+  delete: 2,
+  cancel: 2,
+  take: 1,
+  complete: 1,
+  saveStep: 1,
+} as const;
+
 function sorted(partitions: readonly number[]): number[] {
   return [...new Set(partitions)].sort((one, other) => one - other);
 }

@@ -1,6 +1,7 @@
 import {
   compileTemplate,
   FieldOffsets,
+  homeRanks,
   isProblem,
   type Layout,
   partitionOfId,
@@ -23,8 +24,7 @@ export class Placement {
   }
 
   /**
-   * Returns the partition of a request, or 0 if it can involve several. For a list of tuples or changes, uses
-   * one of them.
+   * Returns the partition of a request, or 0 if it can involve several. For a commit, it is the home.
    */
   partitionOf({ kind, value }: CallRequestInit): number {
     switch (kind) {
@@ -42,7 +42,7 @@ export class Placement {
       case 'importTuples':
         return this.#ofTuple(value.originals?.[0]?.tuple);
       case 'commit':
-        return this.#ofChange(value.transaction?.changes?.at(-1));
+        return this.#ofChange(homeChange(value.transaction?.changes ?? []));
       default:
         return 'template' in value && value.template ? this.#ofTemplate(value.template) : 0;
     }
@@ -62,6 +62,8 @@ export class Placement {
         return partitionOfId(change.value.tupleId ?? 0);
       case 'complete':
         return ofClaim(change.value);
+      case 'saveStep':
+        return ofClaim(change.value.claim);
       default:
         return 0;
     }
@@ -89,4 +91,12 @@ export class Placement {
 
 function ofClaim(claim: ClaimTokenInit | null | undefined): number {
   return partitionOfRevision(claim?.tupleId ?? 0, claim?.revision ?? 0);
+}
+
+function homeChange(changes: readonly ChangeInit[]): ChangeInit | undefined {
+  const rankOf = (change: ChangeInit | undefined): number =>
+    change?.kind ? homeRanks[change.kind.kind] : 0;
+  let home: ChangeInit | undefined;
+  for (const change of changes) if (rankOf(change) > rankOf(home)) home = change;
+  return home;
 }

@@ -1,7 +1,7 @@
 /** The gateways of a simulated cluster, one per node. */
 
 import { present } from '../../src/base/assert.ts';
-import type { LogIndex, NodeId, PartitionId, Term } from '../../src/base/ids.ts';
+import type { LogIndex, NodeId, PartitionId, SpaceId, Term } from '../../src/base/ids.ts';
 import type { ClusterView } from '../../src/core/cluster/cluster-view.ts';
 import type { IndexAnswer } from '../../src/node/notify/replica-ages.ts';
 import { SimGateway } from '../gateway.ts';
@@ -67,9 +67,7 @@ export class Gateways {
       view: this.#cluster.viewOf(node) ?? this.#viewOf(node, process),
       eventSources:
         this.#cluster.eventSourcesOf(node) ??
-        ownEventSources(host, process.clock, (partition, answer) =>
-          this.#readRevision(process, partition, answer),
-        ),
+        ownEventSources(host, process.clock, (...asked) => this.#readRevision(process, ...asked)),
       hasLostQuorum: () => this.#cluster.hasLostQuorum(node),
       givings: givingsOf(this.#record.recorder, this.#watch),
       onBug: (error) => this.#record.bug(error),
@@ -78,16 +76,25 @@ export class Gateways {
   }
 
   /** Asks all nodes, because only the leader answers. A replica that lags then waits for its entries. */
-  #readRevision(process: SimProcess, partition: PartitionId, answer: IndexAnswer): void {
+  #readRevision(
+    process: SimProcess,
+    partition: PartitionId,
+    answer: IndexAnswer,
+    space: SpaceId,
+  ): void {
     let isOpen = true;
     const settle = (index: LogIndex | undefined): void => {
       if (isOpen) answer(index);
       isOpen = false;
     };
     for (const { host } of this.#cluster.nodes)
-      host?.readIndex(partition, (index) => {
-        if (index !== undefined) settle(host.stateOfPartition(partition).revisionAt(index));
-      });
+      host?.readIndex(
+        partition,
+        (index) => {
+          if (index !== undefined) settle(host.stateOfPartition(partition).revisionAt(index));
+        },
+        space,
+      );
     process.clock.after(readIndexMs, () => settle(undefined));
   }
 

@@ -41,6 +41,12 @@ export const accessPollMs = 1_000;
  * applying entries and to searches. After that, the node reads its sockets again.
  */
 export const turnSliceMs = 2;
+/**
+ * A report for operators waits this long for the commits that may have been answered, in ms (protocol T14). It must
+ * still come while their home has no leader.
+ */
+export const reportDelayMsMax = 500;
+
 /** Minimum interval of ticks, in ms. It applies under load, and while leaders have offers or deferred entries. */
 export const tickMs = 10;
 /** Maximum number of nodes in the cluster map, and the highest number of an initial member. */

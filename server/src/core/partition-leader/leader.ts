@@ -14,6 +14,7 @@ import type {
   SessionId,
   SpaceId,
 } from '../../base/ids.ts';
+import { reportDelayMsMax } from '../../base/limits.ts';
 import type {
   Acknowledge,
   Answer,
@@ -35,8 +36,8 @@ import { isQuiet } from '../partition/splits/blockers.ts';
 import { batches } from '../partition/store/batches.ts';
 import { noRow, type Row } from '../partition/store/rows.ts';
 import { type RowObserver, totalOf } from '../partition/store/tuple-store.ts';
-import { isDropped, rejectionOfFields, spaceDropped } from './context/admission.ts';
-import { queuesOfSpace } from './context/awaiting.ts';
+import { isDropped, lockedTooLong, rejectionOfFields, spaceDropped } from './context/admission.ts';
+import { awaitIntents, queuesOfSpace } from './context/awaiting.ts';
 import type { SpaceConflicts } from './context/conflicts.ts';
 import { LeaderContext } from './context/leader-context.ts';
 import type { LeaderOptions, Settle } from './context/ports.ts';
@@ -226,6 +227,21 @@ export class Leader implements RowObserver {
     this.#outboxMessages.isPaused = true;
     this.#mutations.coordinator.windDown();
     return isQuiet(this.#context.state) && this.#mutations.coordinator.count === 0;
+  }
+
+  /**
+   * T14: calls `run` when this partition shows each commit in a space that was answered before. That can be now. Without a
+   * space, it waits for all. See `awaitIntents` for the other arguments.
+   */
+  afterCommits(
+    space: SpaceId | undefined,
+    run: () => void,
+    giveUp: () => void,
+    msMax?: number,
+  ): void {
+    const { intents } = this.#context.state;
+    const open = space === undefined ? intents.all() : intents.inSpace(space);
+    awaitIntents(this.#context, open, Number.POSITIVE_INFINITY, run, giveUp, msMax);
   }
 
   /** Logs a command that belongs to no call of a router, such as the removal of finished jobs. */
@@ -599,12 +615,16 @@ export class Leader implements RowObserver {
       case 'drop-space':
         this.#dropSpace(from, message);
         return;
-      case 'reader-call':
-        this.#readers.ask(from, message);
+      case 'reader-call': {
+        const giveUp = (): void => this.#context.answer(from, message.call, lockedTooLong);
+        this.afterCommits(message.space, () => this.#readers.ask(from, message), giveUp);
         return;
-      case 'inspect':
-        this.#inspections.receive(from, message);
+      }
+      case 'inspect': {
+        const inspect = (): void => this.#inspections.receive(from, message);
+        this.afterCommits(message.space, inspect, inspect, reportDelayMsMax);
         return;
+      }
       case 'sweep':
         this.#sweeps.receive(from, message);
         return;

@@ -1,7 +1,7 @@
 import { DecodeError, Fifo, type Writer } from '@tuplet/proto';
 import { assert, present } from '../../base/assert.ts';
 import { FormatError } from '../../base/format-error.ts';
-import type { GroupId, LogIndex, Term, TimestampMs } from '../../base/ids.ts';
+import type { GroupId, LogIndex, SpaceId, Term, TimestampMs } from '../../base/ids.ts';
 import { logPayloadBytesMax, outageMsMax } from '../../base/limits.ts';
 import { decodeChange } from '../../core/raft/change-codec.ts';
 import { votersOf } from '../../core/raft/configuration.ts';
@@ -427,20 +427,30 @@ export abstract class Group<Command, Outcome = unknown> {
   /**
    * Passes an index that covers everything that any leader of the group has acknowledged before
    * this call (ReadIndex, Ongaro 2014 §6.4). Passes undefined if the group does not serve here or
-   * may have a newer leader.
+   * may have a newer leader. With a space, it also covers the commits that other partitions have answered for it.
    */
-  readIndex(answer: (index: LogIndex | undefined) => void): void {
+  readIndex(answer: (index: LogIndex | undefined) => void, space?: SpaceId): void {
     if (this.epoch === undefined) {
       answer(undefined);
       return;
     }
-    // This index is enough: leaders acknowledge only applied entries, and this one had applied all
-    // entries of earlier leaders before it served.
-    const index = this.appliedIndex;
     this.#indexRequests.add(answer);
-    this.replica.confirm(() => {
+    const settle = (index?: LogIndex): void => {
       if (this.#indexRequests.delete(answer)) answer(index);
-    });
+    };
+    const confirm = (): void => {
+      // This index is enough: leaders acknowledge only applied entries, and this one had applied all
+      // entries of earlier leaders before it served.
+      const index = this.appliedIndex;
+      this.replica.confirm(() => settle(index));
+    };
+    if (space === undefined) confirm();
+    else this.afterCommits(space, confirm, settle);
+  }
+
+  /** See `Leader.afterCommits`. Only partitions have transactions. */
+  protected afterCommits(_space: SpaceId, run: () => void, _giveUp: () => void): void {
+    run();
   }
 
   /** Stores what a follower has told with its answer to a heartbeat. */

@@ -368,6 +368,11 @@ export class PartitionGroup extends Group<Command, Outcome> {
     }
   }
 
+  protected override afterCommits(space: SpaceId, run: () => void, giveUp: () => void): void {
+    if (this.#leader === undefined) giveUp();
+    else this.#leader.afterCommits(space, run, giveUp);
+  }
+
   /** Runs `work` on the leader, and replaces the leader if it throws. */
   #lead(work: (leader: Leader) => void): void {
     try {

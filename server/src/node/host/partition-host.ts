@@ -1,8 +1,8 @@
 import type { CallMemory } from '../../base/call-memory.ts';
-import type { Cancel } from '../../base/environment.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import type { FileAddress } from '../../base/file-address.ts';
-import type { GroupId, LogIndex, PartitionId, Term, TimestampMs } from '../../base/ids.ts';
-import { logSegmentBytes, tupleOverheadBytes } from '../../base/limits.ts';
+import type { GroupId, LogIndex, PartitionId, SpaceId, Term, TimestampMs } from '../../base/ids.ts';
+import { logSegmentBytes, reportDelayMsMax, tupleOverheadBytes } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { isSmall } from '../../core/partition/splits/close.ts';
 import type { Leader, LeaderStats } from '../../core/partition-leader/leader.ts';
@@ -226,13 +226,41 @@ export class PartitionHost {
   /**
    * Passes an index of the group's log that covers everything acknowledged before this call. The
    * leadership is confirmed first. Passes undefined if this node does not lead the group. Do not
-   * call it after `close`.
+   * call it after `close`. For `space`, see `Group.readIndex`.
    */
-  readIndex(group: GroupId, answer: (index: LogIndex | undefined) => void): void {
+  readIndex(group: GroupId, answer: (index: LogIndex | undefined) => void, space?: SpaceId): void {
     const known = this.#parts.life.isServing ? this.#parts.groups.find(group) : undefined;
     if (known === undefined) answer(undefined);
-    else known.readIndex(answer);
+    else known.readIndex(answer, space);
     this.#parts.loop.wake(known);
+  }
+
+  /**
+   * Calls `run` when the partitions that this node leads show each answered commit, or else after `reportDelayMsMax`
+   * (protocol T14). That can be now.
+   */
+  afterCommits(clock: Clock, run: () => void): void {
+    const open = new Set(
+      this.#parts.groups.partitions.filter(
+        ({ leader, state }) => leader && state.intents.count > 0,
+      ),
+    );
+    if (open.size === 0) {
+      run();
+      return;
+    }
+    const cancelLate = clock.after(reportDelayMsMax, () => {
+      open.clear();
+      run();
+    });
+    for (const group of open) {
+      const ended = (): void => {
+        if (!open.delete(group) || open.size > 0) return;
+        cancelLate();
+        clock.soon(run);
+      };
+      group.leader?.afterCommits(undefined, ended, ended);
+    }
   }
 
   /**

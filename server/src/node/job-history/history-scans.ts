@@ -57,7 +57,8 @@ export class HistoryScans {
       this.#clock.soon(() => this.#next());
     };
     if (applied !== undefined) this.#whenApplied(partition, applied, enqueue);
-    else this.#host.readIndex(partition, (index) => enqueue(index !== undefined));
+    else
+      this.#host.readIndex(partition, (index) => enqueue(index !== undefined), request.query.space);
   }
 
   #whenApplied(partition: PartitionId, index: LogIndex, done: (isSo: boolean) => void): void {

@@ -3,7 +3,7 @@
  * fails.
  */
 import type { Cancel, Clock } from '../../base/environment.ts';
-import type { LogIndex, NodeId, PartitionId } from '../../base/ids.ts';
+import type { LogIndex, NodeId, PartitionId, SpaceId } from '../../base/ids.ts';
 import { placeOf } from '../../core/partition/events/event-codec.ts';
 import { comparePlaces } from '../../core/partition/events/event-log.ts';
 import {
@@ -42,7 +42,7 @@ export interface EventsSources {
   /** Reachable nodes that have a replica, the best first. */
   readonly others: (partition: PartitionId) => readonly NodeId[];
   /** Asks the partition's leader for the revision of its committed index (ReadIndex). */
-  readonly readRevision: (partition: PartitionId, answer: IndexAnswer) => void;
+  readonly readRevision: (partition: PartitionId, answer: IndexAnswer, space: SpaceId) => void;
   /** Calls `run` when replicas may have been added or removed. */
   readonly onChange: (run: () => void) => Cancel;
 }
@@ -55,6 +55,7 @@ export interface EventsSources {
 export class ClusterEventReader implements EventReader {
   readonly #sources: EventsSources;
   readonly #partition: PartitionId;
+  readonly #space: SpaceId;
   readonly #wake: () => void;
   readonly #pageBytes: number;
   readonly #cancelChange: Cancel;
@@ -69,7 +70,14 @@ export class ClusterEventReader implements EventReader {
   #attempt = 0;
   #isClosed = false;
 
-  constructor(sources: EventsSources, partition: PartitionId, wake: () => void, pageBytes: number) {
+  constructor(
+    sources: EventsSources,
+    partition: PartitionId,
+    wake: () => void,
+    pageBytes: number,
+    space: SpaceId,
+  ) {
+    this.#space = space;
     this.#sources = sources;
     this.#partition = partition;
     this.#pageBytes = pageBytes;
@@ -100,7 +108,7 @@ export class ClusterEventReader implements EventReader {
     beyondSinceMs?: number,
   ): void {
     const { clock, readRevision, isOnlyVoter } = this.#sources;
-    readRevision(this.#partition, (revision) => {
+    const decide: IndexAnswer = (revision) => {
       if (this.#isClosed) return;
       if (revision === undefined) {
         this.#silentSinceMs ??= clock.monotonicMs();
@@ -117,7 +125,8 @@ export class ClusterEventReader implements EventReader {
       if (isBeyond && !isOnlyVoter(this.#partition) && nowMs - sinceMs < eventsUnavailableMs)
         this.#later(() => this.#decided(after, answer, sinceMs));
       else this.#cut((cut) => answer(cut && boundsUpTo(revision, cut)));
-    });
+    };
+    readRevision(this.#partition, decide, this.#space);
   }
 
   #cut(answer: (cut: EventPlace | undefined) => void): void {

@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/environment.ts';
-import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
+import type { GroupId, NodeId, PartitionId, SpaceId } from '../../base/ids.ts';
 import type { PartitionHost } from '../host/partition-host.ts';
 import type { EventHost } from '../peers/requests/handlers.ts';
 import type { PeerRpc } from '../peers/requests/peer-rpc.ts';
@@ -44,7 +44,8 @@ export class ClusterEventSources {
         this.#isOwn(partition) && host.hasReplica(partition) && this.ages.keepsUp(partition),
       isOnlyVoter: (partition) => this.#votersOf(partition).length === 1,
       others: (partition) => this.#others(partition),
-      readRevision: (partition, answer) => this.#readIndex(partition, 'revision', answer),
+      readRevision: (partition, answer, space) =>
+        this.#readIndex(partition, 'revision', answer, space),
       onChange: (run) => host.map.onChange(run),
     };
     return {
@@ -55,11 +56,16 @@ export class ClusterEventSources {
   }
 
   /** Asks the partition's leader for its committed index. */
-  #readIndex(partition: PartitionId, field: 'index' | 'revision', answer: IndexAnswer): void {
+  #readIndex(
+    partition: PartitionId,
+    field: 'index' | 'revision',
+    answer: IndexAnswer,
+    space?: SpaceId,
+  ): void {
     const leader = this.#options.leaderOf(partition);
     if (leader === undefined) answer(undefined);
     else
-      this.#options.invoke(leader, { kind: 'read-index', group: partition }, (found) =>
+      this.#options.invoke(leader, { kind: 'read-index', group: partition, space }, (found) =>
         answer(found?.[field]),
       );
   }

@@ -1,6 +1,6 @@
 /** How notify streams read the events of partitions, from a replica on this node or another one. */
 
-import type { PartitionId } from '../../base/ids.ts';
+import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import type { NextRead, ReadPlace } from '../../core/partition/notify-listing.ts';
 import type { Listing } from '../../schema/gen/coordination.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
@@ -55,8 +55,9 @@ export interface EventSources {
   /**
    * Starts to read an event log. `wake` is called when there may be new events, at most once per
    * turn.
-   * `pageBytes` limits how much is buffered from another node; a single event may exceed it.
+   * `pageBytes` limits how much is buffered from another node; a single event may exceed it. `bounds`
+   * includes each commit in `space` that was answered before.
    */
-  open(partition: PartitionId, wake: () => void, pageBytes: number): EventReader;
+  open(partition: PartitionId, wake: () => void, pageBytes: number, space: SpaceId): EventReader;
   nowMs(): number;
 }

@@ -139,7 +139,7 @@ export function openNotify(
   // each.
   const pageBytes = Math.floor(notifyMessageBytes / places.size);
   const open = (partition: PartitionId): EventReader =>
-    eventSources.open(partition, () => wakeFor(partition), pageBytes);
+    eventSources.open(partition, () => wakeFor(partition), pageBytes, space.id);
   const relatives = new Relatives(space, template, open);
   const unknown = [...places].find(
     ([, place]) => typeof place === 'object' && !relatives.knowsSides(place),

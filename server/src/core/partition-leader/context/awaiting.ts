@@ -22,7 +22,7 @@ export function awaitClient(
 
 /**
  * T4: calls `resume` when these intents have ended, which can be now. Newer transactions must give way. If an intent
- * lasts too long, calls `giveUp` instead.
+ * lasts for `msMax`, calls `giveUp` instead.
  */
 export function awaitIntents(
   context: LeaderContext,
@@ -30,6 +30,7 @@ export function awaitIntents(
   age: number,
   resume: () => void,
   giveUp?: () => void,
+  msMax: number = intentMsMax,
 ): void {
   const { state, parked, nowMs } = context;
   const open = intents.filter((intent) => state.intents.has(intent));
@@ -40,8 +41,10 @@ export function awaitIntents(
     return;
   }
   const again = (): void =>
-    giveUp && state.intents.has(last) ? giveUp() : awaitIntents(context, open, age, resume, giveUp);
-  parked.park(last, again, { age, untilMs: giveUp && nowMs + intentMsMax });
+    giveUp && state.intents.has(last)
+      ? giveUp()
+      : awaitIntents(context, open, age, resume, giveUp, msMax);
+  parked.park(last, again, { age, untilMs: giveUp && nowMs + msMax });
 }
 
 /** What a call parks on until the queues of a space are built, or have got their share of a limit (G3, G4). */

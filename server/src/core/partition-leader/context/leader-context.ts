@@ -65,6 +65,10 @@ export class LeaderContext {
   readonly load: LoadSample;
   /** Tuples that are new, changed or released. Waiters may get them. */
   readonly freed: TupleId[] = [];
+  /** T14: orders intents among the takes. Those of an earlier leader have none. */
+  readonly intentSerials: WeakMap<Intent, number> = new WeakMap();
+  /** The intents whose outcome is in an entry in flight. */
+  readonly endingIntents: WeakSet<Intent> = new WeakSet();
   /** T10: asks the home of an intent to abort it. */
   wound: (intent: Intent) => void = () => {};
   /** Whether the entry of a definition is in flight. It can hold back tuples that are written after it. */

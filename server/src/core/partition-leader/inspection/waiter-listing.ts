@@ -12,12 +12,12 @@ import type {
 import { templateOf } from '../../partition/jobs/wait-table.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
-import { everything } from '../search/conditions.ts';
+import { everything, mayOverlap } from '../search/conditions.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import type { Takes } from '../tuples/takes.ts';
 import type { Waiter } from '../wait-queue/lane.ts';
 import type { JobWaiters } from '../waiters/job-waiters.ts';
-import { mayOverlap, withoutBounds } from '../waiters/needs.ts';
+import { withoutBounds } from '../waiters/needs.ts';
 import { compileBytes, TransactionWaiter } from '../waiters/transaction-waiter.ts';
 import type { WaitingTransactions } from '../waiters/waiting-transactions.ts';
 import { FirstWaiters, hasTurn, WaitersAhead } from './serving-order.ts';

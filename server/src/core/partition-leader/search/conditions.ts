@@ -10,6 +10,7 @@ import {
   isSamePath,
   keyOf,
   keyOfStored,
+  matchValue,
   type Run,
   StoredTag,
   type Template,
@@ -170,4 +171,16 @@ function lastWith(start: Uint8Array): Uint8Array {
   const key = new Uint8Array(sortKeyBytesMax).fill(0xff);
   key.set(start);
   return key;
+}
+
+/** False if one template fixes a value that the other rejects. */
+export function mayOverlap(one: Template, other: Template): boolean {
+  const allows = ({ matchers }: CompiledPattern, fixing: CompiledPattern): boolean =>
+    matchers.every((matcher, field) => {
+      const value = fixedValue(fixing.matchers[field]);
+      return value === null || matchValue(matcher, value.bytes, value.start, value.end);
+    });
+  return one.alternatives.some((mine) =>
+    other.alternatives.some((its) => allows(mine, its) && allows(its, mine)),
+  );
 }

@@ -12,6 +12,7 @@ import type {
 import { rejected } from '../../../schema/rejections.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { mayOverlap } from '../search/conditions.ts';
 import { demandOfIncrement } from '../wait-queue/lane.ts';
 import type { Amount } from '../wait-queue/pending-amounts.ts';
 import { aheadOf, type Reservation } from '../wait-queue/reservations.ts';
@@ -19,7 +20,6 @@ import {
   afterEarlier,
   amountOf,
   matches,
-  mayOverlap,
   namesStrictTag,
   withoutAmounts,
 } from '../waiters/needs.ts';

@@ -23,7 +23,7 @@ import { type Footprint, nameOf } from '../../partition/store/intents.ts';
 import { noRow } from '../../partition/store/rows.ts';
 import { footprintOf, graceMs } from '../../partition/transactions/commit.ts';
 import { isDropped, lockedTooLong, rejectionOfGrowth, spaceDropped } from '../context/admission.ts';
-import { awaitIntents } from '../context/awaiting.ts';
+import { awaitIntents, queuesOfSpace } from '../context/awaiting.ts';
 import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead } from '../context/open-reads.ts';
@@ -106,8 +106,12 @@ export class Parts {
     this.#increments = new Increments(context, waiters);
   }
 
-  /** Calls `done` once, unless the request is cancelled first. */
-  decide(request: PartRequest, done: (verdict: ReadyPart | Refusal) => void): void {
+  /** Calls `done` once, unless the request is cancelled first. For `follows`, see `#canFollow`. */
+  decide(
+    request: PartRequest,
+    done: (verdict: ReadyPart | Refusal) => void,
+    follows?: Intent,
+  ): void {
     if (request.isCancelled) {
       this.#stopWaiting(request);
       return;
@@ -135,16 +139,29 @@ export class Parts {
     const { reads } = request;
     if (reads.length > 0 && this.#waiters.count > 0)
       this.#context.parked.unpark(retryOf(space, request.age));
-    planChanges(
-      this.#context,
-      { space, changes, isForRead: false, reads, mayWait, prefers },
-      (planned) => {
-        const verdict = request.isCancelled
-          ? lockedTooLong
-          : this.#verdict(request, visitor, planned, next);
-        if (verdict !== undefined) end(verdict);
-      },
-    );
+    const planning = { space, changes, isForRead: false, reads, mayWait, prefers, follows };
+    planChanges(this.#context, planning, (planned) => {
+      if (!follows && planned.kind === 'locked' && this.#canFollow(request, planned.intent)) {
+        this.decide(request, done, planned.intent);
+        return;
+      }
+      const verdict = request.isCancelled
+        ? lockedTooLong
+        : follows && planned.kind !== 'planned'
+          ? this.#awaitIntent(request, follows, undefined, next)
+          : this.#verdict(request, visitor, planned, next, follows);
+      if (verdict !== undefined) end(verdict);
+    });
+  }
+
+  /**
+   * T14: whether a part can be logged right behind the outcome of an intent. It is planned on the tuples as they were
+   * before, and its entry has no effect if that was wrong. Otherwise a client's next commit would wait for its last one.
+   */
+  #canFollow({ reads }: PartRequest, intent: Intent): boolean {
+    const { endingIntents, parked } = this.#context;
+    const isNext = !parked.has(intent) && this.#waiters.count === 0;
+    return isNext && reads.length === 0 && endingIntents.has(intent);
   }
 
   /** Logs the entry of a part that is ready. Until it is applied, no take gets the tuples that it changes. */
@@ -153,7 +170,7 @@ export class Parts {
     command: Command,
     done: (outcome: Outcome) => void,
   ): void {
-    const { locks, parked, openReads, state, amounts } = this.#context;
+    const { locks, parked, openReads, state, amounts, intentSerials } = this.#context;
     const slots = flatMap(footprint.effects, ({ contents }) => contents?.slot ?? []);
     const prepared = command.kind === 'prepare' ? part.locked : [];
     const inFlight = amountsOf(part.changes, reserved);
@@ -168,6 +185,7 @@ export class Parts {
       if (prepared.length > 0) parked.unpark(command);
       openReads.pin(reads, -1);
       const intent = command.kind === 'prepare' ? state.intents.get(command.attempt) : undefined;
+      if (intent !== undefined) intentSerials.set(intent, this.#context.nextSerial());
       if (place !== undefined && intent !== undefined) {
         this.#places.set(intent, place);
         this.#waiters.prepared(part.space, place, footprint.effects);
@@ -185,6 +203,7 @@ export class Parts {
     // An entry is being applied. The waiter must leave before the queue is served.
     if (place !== undefined) parked.park(intent, leave, { age: 0 });
     locks.ended(intent);
+    parked.unpark(queuesOfSpace(intent.space));
   }
 
   /** Whether the node and the quotas have room for the part now. */
@@ -213,6 +232,7 @@ export class Parts {
     visitor: Visitor,
     planned: Planned,
     next: Next,
+    follows: Intent | undefined,
   ): ReadyPart | Refusal | undefined {
     const { state, openReads, parked, nowMs } = this.#context;
     const { space, place } = request;
@@ -234,7 +254,8 @@ export class Parts {
     const footprint = footprintOf(state, space, planned.plan, checks);
     const overdue = state.intents.overdueIn(footprint);
     const intent = state.intents.blockerOf(footprint) ?? state.intents.protectorOf(overdue);
-    if (intent !== undefined) return this.#awaitIntent(request, intent, footprint, next);
+    if (intent !== undefined && intent !== follows)
+      return this.#awaitIntent(request, intent, footprint, next);
     if (overdue !== noRow) {
       if (next.mayWait()) parked.parkUntil(nowMs + graceMs, next.again);
       return undefined;

@@ -6,6 +6,7 @@ import { flatMap, merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type {
   IncrementAction,
+  Intent,
   PartChange,
   ReadId,
   StoredRejection,
@@ -52,6 +53,8 @@ export interface Planning {
   /** Which of several matches an increment should change, if it has the choice. */
   readonly prefers?: ((row: Row, action: IncrementAction) => boolean) | undefined;
   readonly caller?: SearchCaller | undefined;
+  /** See Plan. */
+  readonly follows?: Intent | undefined;
   /** A plan of earlier changes, to add these to. After a search of several turns, the result is a new plan of them all. */
   readonly before?: { readonly plan: Plan; readonly changes: readonly PartChange[] };
   /** The `additionsOf` the whole transaction, if these changes are only some of it. */
@@ -106,7 +109,7 @@ class Planner {
 
   #plan(): Planned | 'searches' {
     const { state, limits, openReads } = this.#context;
-    const { space, isForRead, reads = [], before, changes: added } = this.#planning;
+    const { space, isForRead, reads = [], before, follows, changes: added } = this.#planning;
     const isContinued = before !== undefined && !this.#isRepeated;
     const requested = this.#withTakes(
       before === undefined || isContinued ? added : [...before.changes, ...added],
@@ -114,7 +117,7 @@ class Planner {
     if (requested === undefined) return { kind: 'stale' };
     let work = partWork(state, { space, changes: requested });
     const readSets = () => flatMap(reads, (id) => openReads.get(space, id)?.set ?? []);
-    const plan = isContinued ? before.plan : new Plan(state, space, isForRead, readSets);
+    const plan = isContinued ? before.plan : new Plan(state, space, isForRead, readSets, follows);
     const changes: PartChange[] = [];
     matching.bytes += requested.length * lookupBytes;
     this.#comparedEnd = matching.bytes + limits.entryWorkMax;

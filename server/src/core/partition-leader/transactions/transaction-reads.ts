@@ -80,6 +80,8 @@ interface PendingRead {
   readonly message: Read | Count | Get;
   readonly space: SpaceId;
   readonly arrivalMs: number;
+  /** Orders it among the intents. */
+  readonly serial: number;
   transaction: Reading;
   readonly visitor: Visitor;
   /** Keeps newer transactions away until the read has its answer. */
@@ -141,6 +143,7 @@ export class TransactionReads {
       message,
       space,
       arrivalMs,
+      serial: this.#context.nextSerial(),
       transaction: isInTurn ? merge(transaction, { conflicts: 1 }) : transaction,
       visitor,
       reservation: undefined,
@@ -478,7 +481,11 @@ export class TransactionReads {
     else this.#continue(call, view, search, done);
   }
 
-  #finderFor({ visitor, transaction }: PendingRead, { min, max }: Query, view: View): Finder {
+  #finderFor(
+    { visitor, transaction, serial }: PendingRead,
+    { min, max }: Query,
+    view: View,
+  ): Finder {
     const { handsOver, isOnlyPartition } = transaction;
     const gone = flatMap(view.drafts, ({ row, isTaken }) => (isTaken ? row : []));
     const reserved = new Set(visitor.waiter?.reservation?.scope.tuples);
@@ -491,6 +498,7 @@ export class TransactionReads {
       // Its first read gets what a plain take would.
       needed: handsOver || gone.length === 0 ? 0 : min,
       isLastSearch: isLastSearch(transaction),
+      arrival: serial,
     });
   }
 

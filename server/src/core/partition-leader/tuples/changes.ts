@@ -92,7 +92,7 @@ export class Changes {
     const result = outcome.kind === 'result' ? outcome.result : undefined;
     const { busy, intent } = outcome.kind === 'miss' ? outcome : {};
     if (result?.kind === 'committed' && result.outboxMessages.length > 0)
-      this.#answerWhenDelivered(sent, result);
+      this.#answerCommit(sent, result);
     else if (outcome.kind === 'result' || outcome.kind === 'stop') this.answer(sent, outcome);
     else if (busy !== undefined) this.awaitHolder(sent, busy);
     else if (intent !== undefined) {
@@ -184,8 +184,14 @@ export class Changes {
     else this.answer(sent, { kind: 'rejected', reason, message });
   }
 
-  /** Answers when all partitions have made their changes, so that listings and statistics have them too. */
-  #answerWhenDelivered({ from, message }: SentChange, result: CommittedResult): void {
+  /**
+   * T14: answers a commit whose other partitions may still have their intents. In a space with a quota, it waits for them,
+   * because the next write can need the room that they free.
+   */
+  #answerCommit({ from, message }: SentChange, result: CommittedResult): void {
+    const { tuplesMax = 0, bytesMax = 0 } =
+      this.#context.ports.map.quotas.get(message.change.space) ?? {};
+    const awaited = tuplesMax + bytesMax > 0 ? result.outboxMessages : [];
     const { call } = message;
     this.#unanswered.delete(message);
     // Keep only the data that the answer needs. If another partition has no leader, clients repeat
@@ -195,7 +201,7 @@ export class Changes {
         kind: 'result',
         result: merge(result, { outboxMessages: [] }),
       });
-    if (!this.#outboxMessages.whenDelivered(result.outboxMessages, answer))
+    if (!this.#outboxMessages.whenDelivered(awaited, answer))
       this.#context.answer(from, call, { ...tooManyDeliveries, inDoubt: true });
   }
 }

@@ -13,6 +13,7 @@ import { QueueWalk } from '../search/queues/queue-walk.ts';
 import { type Known, listed, type RowFilter, Walk } from '../search/walk.ts';
 import { type Verdict, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
 import type { IsAhead } from '../wait-queue/reservations.ts';
+import { earlierIntent } from './earlier-intents.ts';
 
 /** `newest` looks at so many tuples, because no index helps it. About as many as a worker can claim. */
 const newestRowsMax = 4_096;
@@ -33,7 +34,7 @@ export interface Found {
    * is set, the answer must not be "nothing found" (W2).
    */
   readonly hidden: TupleId | 0;
-  /** Whether a queue is still being built or waits for its share, and may have more matches. */
+  /** Whether it may have more matches soon: a queue is being built or waits for its share, or an intent will end. */
   readonly isPending: boolean;
   /** Set if it has `max` tuples, or no more fit into an answer. */
   readonly isFull?: boolean;
@@ -54,6 +55,8 @@ export interface Taker {
   readonly needed?: number;
   /** A3: whether it also gets the jobs that an order or a limit holds back. */
   readonly isLastSearch?: boolean;
+  /** T14: its serial, if it must see the commits that were answered before it arrived. */
+  readonly arrival?: number;
 }
 
 const firstTaker: Taker = { isAhead: () => false, isBehind: () => false };
@@ -77,7 +80,12 @@ export function judgeForTake(
     if (!takesFollowers) return 'none';
   }
   if (lane !== undefined && lane.lacking > 0 && lane.needsSeveral) return 'lacks';
-  return isUnlocked(context, row, isAhead, context.ports.timestampMs()) ? 'fits' : 'busy';
+  if (!isUnlocked(context, row, isAhead, context.ports.timestampMs())) return 'busy';
+  const tuple = state.tuples.idOf(row);
+  const earlier = earlierIntent(context, waiter.query, waiter.serial);
+  if (earlier === undefined || tuple < earlier.fromId) return 'fits';
+  context.locks.releaseAfter(earlier.intent, tuple);
+  return 'busy';
 }
 
 /** A tuple that would expire before a new entry is applied counts as locked. */
@@ -165,6 +173,19 @@ export class Finder {
    * the take has an order. Undefined if the search needs more than one turn. `filter` leaves out tuples altogether.
    */
   free(query: Query, filter?: RowFilter): Found | undefined {
+    const found = this.#ranked(query, filter);
+    const earlier = found && earlierIntent(this.#context, query, this.#taker.arrival ?? 0);
+    if (found === undefined || earlier === undefined) return found;
+    const count = found.tuples.findIndex((tuple) => tuple >= earlier.fromId);
+    if (count < 0)
+      return earlier.precedesTake && !found.isFull ? merge(found, { isPending: true }) : found;
+    for (const tuple of found.tuples.slice(count))
+      this.#context.locks.releaseAfter(earlier.intent, tuple);
+    const tuples = found.tuples.slice(0, count);
+    return { tuples, isEnough: count >= query.min, hidden: 0, isPending: true };
+  }
+
+  #ranked(query: Query, filter: RowFilter | undefined): Found | undefined {
     // Most takes that wait for work find no ready tuple in the space.
     if (this.#context.state.tuples.counts(query.space).ready === 0) return nothing;
     const ranked = query.order === undefined ? query.template.ranked : undefined;

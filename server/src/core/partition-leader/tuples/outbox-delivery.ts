@@ -155,6 +155,10 @@ export class OutboxMessages {
     // There is no room. The sender keeps the outbox messages and resends them.
     if (!ports.hasRoom() || (this.#isFull && fresh.some(({ tuples }) => tuples.length > 0))) return;
     this.#writing.set(from, (fresh.at(-1) as OutboxMessage).number);
+    for (const { resolution } of fresh) {
+      const intent = resolution && state.intents.get(resolution.attempt);
+      if (intent !== undefined) this.#context.endingIntents.add(intent);
+    }
     const slots = fresh.flatMap(({ tuples }) => tuples.map(({ slot }) => slot));
     this.#takes.logWrites({ kind: 'deliver', from, outboxMessages: fresh }, slots, () =>
       this.#confirm(from),

@@ -43,6 +43,7 @@ import { rowBytes } from '../search/comparison-budget.ts';
 import { isBefore } from '../search/ranked-list.ts';
 import type { Service, Verdict, Waiter } from '../wait-queue/lane.ts';
 import { type IsAhead, noScope } from '../wait-queue/reservations.ts';
+import { earlierIntent } from './earlier-intents.ts';
 import { endingJobs, isMisfit } from './ending-jobs.ts';
 import { Finder, type Found, judgeForTake } from './finder.ts';
 import { LaterStages } from './pipeline-stages.ts';
@@ -345,7 +346,8 @@ export class Takes implements Service<WaitingTake> {
     const { order, template } = waiter.query;
     if (!isAlone && (order || template.ranked || queues.plan(space, template))) return undefined;
     // It may also match an older tuple in flight, and must get the oldest match.
-    if (this.#writes[slot] !== 0) return undefined;
+    if (this.#writes[slot] !== 0 || earlierIntent(this.#context, waiter.query, waiter.serial))
+      return undefined;
     this.#enter(waiter, 'logged');
     return waiter;
   }
@@ -397,11 +399,16 @@ export class Takes implements Service<WaitingTake> {
 
   #finderFor(waiter: WaitingTake): Finder {
     const { reservations, state } = this.#context;
-    if (!reservations.hasScopes && !state.definitions.hasStrict(waiter.space)) return this.#finder;
+    const isAlone = !reservations.hasScopes && state.intents.count === 0;
+    if (isAlone && !state.definitions.hasStrict(waiter.space)) return this.#finder;
     // In the queue, it is behind whichever waiter the queue would choose instead.
     const isBehind = (other: Waiter): boolean =>
       waiter.lane === undefined ? isBefore(other, waiter) : other.lane !== waiter.lane;
-    return new Finder(this.#context, { isAhead: aheadOf(waiter), isBehind });
+    return new Finder(this.#context, {
+      isAhead: aheadOf(waiter),
+      isBehind,
+      arrival: waiter.serial,
+    });
   }
 
   /** W1: gives the take its unlocked matches. If there are not enough, it joins the wait queue. */

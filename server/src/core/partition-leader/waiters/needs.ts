@@ -1,12 +1,9 @@
 /** What a need means for the templates and the records of a partition. */
 import {
   type CompiledMatcher,
-  type CompiledPattern,
   FieldOffsets,
-  fixedValue,
   matching,
   matchTuple,
-  matchValue,
   numberOf,
   Template,
   type Value,
@@ -87,16 +84,4 @@ export function matches(template: Template, bytes: Uint8Array): boolean {
 /** An int or a float, as a double. That is exact enough to choose whom to wake. */
 export function amountOf(value: Value | undefined): number {
   return Number(numberOf(value ?? 0) ?? 0);
-}
-
-/** False if one template fixes a value that the other rejects. */
-export function mayOverlap(one: Template, other: Template): boolean {
-  const allows = ({ matchers }: CompiledPattern, fixing: CompiledPattern): boolean =>
-    matchers.every((matcher, field) => {
-      const value = fixedValue(fixing.matchers[field]);
-      return value === null || matchValue(matcher, value.bytes, value.start, value.end);
-    });
-  return one.alternatives.some((mine) =>
-    other.alternatives.some((its) => allows(mine, its) && allows(its, mine)),
-  );
 }

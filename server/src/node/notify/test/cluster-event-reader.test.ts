@@ -1,6 +1,6 @@
 import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
-import type { LogIndex, NodeId, PartitionId } from '../../../base/ids.ts';
+import type { LogIndex, NodeId, PartitionId, SpaceId } from '../../../base/ids.ts';
 import { limits } from '../../../base/limits.ts';
 import { placeOf } from '../../../core/partition/events/event-codec.ts';
 import { Driver, home } from '../../../core/partition/test/testing-driver.ts';
@@ -95,7 +95,7 @@ class Bench {
     const wake = (): void => {
       this.woken += 1;
     };
-    this.reader = new ClusterEventReader(sources, p3, wake, pageBytes);
+    this.reader = new ClusterEventReader(sources, p3, wake, pageBytes, 1 as SpaceId);
   }
 
   link(node: NodeId): void {

@@ -32,6 +32,7 @@ export type AnsweringHost = EventHost &
     | 'map'
     | 'readIndex'
     | 'replicaOf'
+    | 'afterCommits'
     | 'handOver'
     | 'isCaughtUp'
     | 'isObserved'
@@ -100,14 +101,18 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
       const plan = host.planSplit(request);
       answer(plan && { kind: 'plan-split', ...plan });
     },
-    'read-index': ({ group }, answer) =>
+    'read-index': ({ group, space }, answer) =>
       // If this node cannot confirm that it leads, the answer waits until it can, or until it is
       // deposed.
-      host.readIndex(group, (index) => {
-        const state = index && group !== mapGroup && host.stateOfPartition(group as PartitionId);
-        const revision = state ? state.revisionAt(index) : undefined;
-        answer(index === undefined ? undefined : { kind: 'read-index', index, revision });
-      }),
+      host.readIndex(
+        group,
+        (index) => {
+          const state = index && group !== mapGroup && host.stateOfPartition(group as PartitionId);
+          const revision = state ? state.revisionAt(index) : undefined;
+          answer(index === undefined ? undefined : { kind: 'read-index', index, revision });
+        },
+        space,
+      ),
     'transfer-leadership': ({ group, to }, answer) => {
       if (canLead(group, to) && host.isCaughtUp(group, to)) host.handOver(group, to);
       answer(undefined);
@@ -118,7 +123,8 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
         answer({ kind: 'read-status', status });
       };
       // These details read all open calls, and one message can have hundreds of requests.
-      if (details.withSpaces || details.withWaiting) reports.now(report);
+      if (details.withSpaces || details.withWaiting)
+        host.afterCommits(clock, () => reports.now(report));
       else report();
     },
     'read-events': (request, answer) => {

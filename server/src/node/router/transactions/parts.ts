@@ -1,6 +1,13 @@
 /** Checks the changes of a transaction, and divides them and its reads among their partitions. */
 
-import { canonicalValue, decodeValue, isProblem, numberOf, type Template } from '@tuplet/proto';
+import {
+  canonicalValue,
+  decodeValue,
+  homeRanks,
+  isProblem,
+  numberOf,
+  type Template,
+} from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { merge } from '../../../base/collections.ts';
 import { addedCounter, counterOf, type PartitionId, type TupleId } from '../../../base/ids.ts';
@@ -22,22 +29,6 @@ interface GrowingPart extends RequestedPart {
   readonly changes: PartChange[];
   readonly reads: ReadId[];
 }
-
-/**
- * The partition of the first change with the highest rank becomes the home (protocol T3). The home usually commits
- * without an intent, so the changes that are most likely to hit contended records rank highest. Only the home
- * can offset its growth against what other parts remove, so writes rank above deletes.
- */
-const homeRanks: Record<Action['kind'], number> = {
-  increment: 4,
-  update: 4,
-  put: 3,
-  write: 3,
-  delete: 2,
-  cancel: 2,
-  take: 1,
-  claim: 1,
-};
 
 const changesTag = 'field 0 is the tag and cannot change; take the tuple and write a new one';
 const namedTwice = 'an earlier change has the same claim; use `tx.complete` only for other claims';
@@ -71,13 +62,17 @@ export function partsOf(
       if (action.kind === 'claim') part.changes.unshift({ position, action });
       else part.changes.push({ position, action });
       if (action.kind === 'take' && action.read !== undefined) part.reads.push(action.read);
-      if (home === undefined || homeRanks[action.kind] > homeRanks[home.action.kind]) home = placed;
+      if (home === undefined || rankOf(action) > rankOf(home.action)) home = placed;
     }
   }
   for (const read of space.atHeirs(reads)) partIn(read.partition).reads.push(read);
   const first = home === undefined ? [] : [partIn(home.partition)];
   const others = [...parts.values()].filter((part) => part !== first[0]);
   return space.rejectionOfReads(reads, 'transaction.checks') ?? [...first, ...others];
+}
+
+function rankOf({ kind }: Action): number {
+  return homeRanks[kind === 'claim' ? 'complete' : kind];
 }
 
 function place(

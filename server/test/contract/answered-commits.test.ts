@@ -1,0 +1,149 @@
+/** A call that begins after a commit sees it, even if its partition has not yet learned the outcome (protocol T14). */
+import { setTimeout as pause } from 'node:timers/promises';
+import { t as m, type Space, type Transaction } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import { OutboxMessages } from '../../src/core/partition-leader/tuples/outbox-delivery.ts';
+import { advanceUntil, type House, startHouse } from './house.ts';
+
+const jobs = ['job', m.int, m.int] as const;
+/** In real ms. A call that does not wait for the outcome ends much sooner. */
+const heldMs = 100;
+
+/** Commits changes whose home is elsewhere, and begins a call while their outcome is held back. */
+async function rightAfter<Result>(
+  t: ExecutionContext,
+  { node, space, server }: House,
+  change: (tx: Transaction) => unknown,
+  call: () => Promise<Result>,
+): Promise<Result> {
+  await space.write(['ledger', 0]);
+  const { receive } = OutboxMessages.prototype;
+  const held: (() => void)[] = [];
+  const release = (): void => {
+    OutboxMessages.prototype.receive = receive;
+    for (const run of held.splice(0)) run();
+  };
+  t.teardown(release);
+  let result: Result | undefined;
+  const run = async (): Promise<void> => {
+    OutboxMessages.prototype.receive = function (message) {
+      held.push(() => receive.call(this, message));
+    };
+    await space.transact(async (tx) => {
+      await change(tx);
+      tx.increment(['ledger', m.int], 1);
+    });
+    const calling = call();
+    await Promise.race([calling, pause(heldMs)]);
+    release();
+    result = await advanceUntil(node, calling);
+  };
+  await (server.withoutChurn?.(run) ?? run());
+  return result as Result;
+}
+
+const takes: Record<string, (space: Space) => Promise<unknown>> = {
+  take: (space) => space.take(jobs),
+  takeIfExists: (space) => space.takeIfExists(jobs),
+  claim: async (space) => (await space.claim(jobs)).tuple,
+  'take of any tag': (space) => space.take([m.string, m.int, m.int]),
+  'take in a transaction': (space) => space.transact((tx) => tx.take(jobs)),
+};
+
+for (const [name, take] of Object.entries(takes)) {
+  test.serial(`${name} gets the tuple of a commit before a newer one [15.1]`, async (t) => {
+    const house = await startHouse(t);
+    const { space } = house;
+    const later = (): Promise<unknown> => space.write(['job', 2, 0]).then(() => take(space));
+    t.deepEqual(await rightAfter(t, house, (tx) => tx.write(['job', 1, 0]), later), ['job', 1, 0]);
+  });
+
+  test.serial(`${name} gets the urgent job of a commit before an older one [15.1]`, async (t) => {
+    const house = await startHouse(t);
+    const { space } = house;
+    await space.define('job', { priority: 2 });
+    await space.write(['job', 1, 0]);
+    const write = (tx: Transaction): void => tx.write(['job', 2, 9]);
+    t.deepEqual(await rightAfter(t, house, write, () => take(space)), ['job', 2, 9]);
+  });
+
+  test.serial(`${name} does not pass a record that a commit has changed [15.1]`, async (t) => {
+    const house = await startHouse(t);
+    const { space } = house;
+    await space.define('job', { key: 1, unique: true, split: false });
+    await space.writeMany([1, 2].map((id) => ['job', id, 0]));
+    const put = (tx: Transaction): void => tx.put(['job', 1, 5]);
+    t.deepEqual(await rightAfter(t, house, put, () => take(space)), ['job', 1, 5]);
+  });
+
+  test.serial(`${name} gets the next job of a key that a commit has freed [15.1]`, async (t) => {
+    const house = await startHouse(t);
+    const { space } = house;
+    await space.define('job', { key: 1, ordered: true, split: false });
+    await space.writeMany([1, 1, 2].map((key, at) => ['job', key, at]));
+    const claim = await space.claim(jobs);
+    const complete = (tx: Transaction): void => tx.complete(claim);
+    t.deepEqual(await rightAfter(t, house, complete, () => take(space)), ['job', 1, 1]);
+  });
+}
+
+test.serial('a waiting take gets the tuple of a commit before a newer one [15.1]', async (t) => {
+  const house = await startHouse(t);
+  const { space, node } = house;
+  const taking = space.take(jobs);
+  await node.advance(20);
+  const later = (): Promise<unknown> => space.write(['job', 2, 0]).then(() => taking);
+  t.deepEqual(await rightAfter(t, house, (tx) => tx.write(['job', 1, 0]), later), ['job', 1, 0]);
+});
+
+/** Each returns the number of jobs that it sees. */
+const listings: Record<string, (house: House) => Promise<number>> = {
+  count: ({ space }) => space.count(jobs),
+  readMany: async ({ space }) => (await space.readMany(jobs)).length,
+  takeMany: async ({ space }) => (await space.takeMany(jobs)).length,
+  delete: ({ space }) => space.delete(jobs),
+  async readEach({ space }) {
+    let count = 0;
+    for await (const _ of space.readEach(jobs)) count += 1;
+    return count;
+  },
+  async view({ space }) {
+    await using view = await space.view(jobs);
+    return view.size;
+  },
+  async describeCluster({ client, space }) {
+    const { spaces } = await client.admin.describeCluster({ withSpaces: true });
+    const { tags = [] } = spaces.find(({ name }) => name === space.name) ?? {};
+    return tags.find(({ tag }) => tag === 'job')?.ready ?? 0;
+  },
+};
+
+for (const [name, list] of Object.entries(listings))
+  test.serial(`${name} includes the tuple of a commit [15.1]`, async (t) => {
+    const house = await startHouse(t);
+    await house.space.write(['job', 1, 0]);
+    const write = (tx: Transaction): void => tx.write(['job', 2, 0]);
+    t.is(await rightAfter(t, house, write, () => list(house)), 2);
+  });
+
+test.serial('the history has the job that a commit has completed [15.1]', async (t) => {
+  const house = await startHouse(t);
+  const { space, client } = house;
+  await client.admin.setSpaceQuotas(space.name, { keepDone: '1d' });
+  await space.write(['job', 1, 0]);
+  const claim = await space.claim(jobs);
+  const search = async (): Promise<unknown> => {
+    for await (const { tuple } of space.jobs.history(jobs)) return tuple;
+    return undefined;
+  };
+  t.deepEqual(await rightAfter(t, house, (tx) => tx.complete(claim), search), ['job', 1, 0]);
+});
+
+test.serial('a new named reader gets no event of an earlier commit [15.1]', async (t) => {
+  const house = await startHouse(t);
+  const { space, node } = house;
+  const create = (): Promise<void> => space.readers.create('audit', jobs);
+  await rightAfter(t, house, (tx) => tx.write(['job', 1, 0]), create);
+  await node.advance(1_000);
+  t.is(await space.count([m.string, 'audit', m.rest]), 0);
+});
