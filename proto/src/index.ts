@@ -4,6 +4,7 @@ export { compareBytes, copyBytes, equalBytes, type Run } from './bytes.ts';
 export { canonicalTuple, canonicalValue, isCanonicalTuple } from './check.ts';
 export type { Codec, Method } from './codec.ts';
 export { compileTemplate } from './compile.ts';
+export { CompiledCut, hashesByPartition, partitionOfSlot } from './cut.ts';
 export { decodeTuple, decodeValue, decodeValues } from './decode.ts';
 export { encodeTuple, encodeValue, writeTuple } from './encode.ts';
 export {
@@ -40,11 +41,10 @@ export { isFolder, socketIn, socketProblem } from './folder-socket.ts';
 export { groupsText } from './groups-text.ts';
 export { type Hash64, hash32, hash64, hashInto } from './hash.ts';
 export { identityOfValue, keyOf, keyOfStored, writeFieldKey, writeKey } from './key.ts';
+export { type HashRange, hashEnd, KeyHasher, prefixWidths } from './key-hash.ts';
 export {
   homeRanks,
   idBase,
-  initialPartitionOf,
-  KeyedTags,
   Layout,
   partitionOfId,
   partitionOfRevision,
@@ -78,7 +78,7 @@ export { DecodeError, EncodeError, isProblem, type Problem, ProblemError } from 
 export { type Right, rightNames, rights } from './rights.ts';
 export { looksSecret } from './secret.ts';
 export { mostSimilar } from './similar.ts';
-export { Routing } from './slots.ts';
+export { blockCount, blockSlots, initialPartitionOf, Routing } from './slots.ts';
 export {
   contentStart,
   ELEMENT_TAG,

@@ -1,13 +1,7 @@
-/**
- * The settings and quotas of a space. Checks them, and converts them to the messages of the server and back.
- */
-
-import { isDeepStrictEqual } from 'node:util';
 import {
   decodeValue,
   durationMsMax,
   durationOfMs,
-  encodeValue,
   Layout,
   msOfDuration,
   msOfText,
@@ -32,7 +26,6 @@ import {
 } from '../calls/options.ts';
 import type { TupletError } from '../error.ts';
 import { timestampOf } from '../tuples/answers.ts';
-import { fromStored, toStored, type Value, type Writable } from '../tuples/value.ts';
 
 /** Limits of a space that can change. The defaults apply to a new space. */
 export interface SpaceQuotas {
@@ -75,18 +68,18 @@ export interface SpaceSettings
   extends SpaceQuotas,
     Partial<Pick<contract.SpaceSettings, 'like' | 'tupleBytesMax'>> {
   /**
-   * Keeps all tags in one partition, or each of these lists of tags. They can then share a definition, and their
-   * transactions are faster. A list that shares a definition can still split
-   * between its keys. This cannot change later, nor be combined with `like`. Default: false.
+   * Spreads the tags over all partitions by their hashes. That suits thousands of unrelated tags, but most transactions
+   * become slower, and tags cannot share a definition. This cannot change later, nor be combined with `like`.
+   * Default: false, but true on a test server.
    */
-  readonly together?: boolean | readonly (readonly Writable[])[];
+  readonly spread?: boolean;
   /**
    * Number of errors after which a tuple is dead, 1 to 250. 0 means no limit. Default: 10. Crashes
    * have their own limit: see ClaimOptions.
    */
   readonly maxErrors?: number;
   /**
-   * Returns the space if it already exists. The call still rejects with SPACE_EXISTS if its `together`,
+   * Returns the space if it already exists. The call still rejects with SPACE_EXISTS if its `spread`,
    * `maxErrors` or `tupleBytesMax` differ from those that you pass. Quotas stay as they are, because
    * administrators can change them. If they differ, the call prints a process warning. Default: false.
    */
@@ -95,11 +88,7 @@ export interface SpaceSettings
 const settingsChecks: Checks<SpaceSettings> = {
   ...quotaChecks,
   like: checkText,
-  together: (name, together: unknown) => {
-    if (typeof together === 'boolean' || (Array.isArray(together) && together.every(Array.isArray)))
-      return;
-    rejectOption(name, together, "true, or lists of tags such as [['order', 'stock']]");
-  },
+  spread: checkFlag,
   tupleBytesMax: checkSize,
   maxErrors: checkFailures,
   ifNotExists: checkFlag,
@@ -114,7 +103,7 @@ export interface SpaceDescription
   readonly keepDone?: number;
   /** Absent if the space has no history. */
   readonly maxDoneBytes?: number;
-  readonly together: boolean | readonly (readonly Value[])[];
+  readonly spread: boolean;
   /** Version of the cluster map that the answer is based on. */
   readonly mapEpoch: number;
   /** Number of errors after which a tuple is dead. 0 means no limit. */
@@ -138,14 +127,14 @@ export function layoutOf(
   { id, routingName, settings }: contract.SpaceDescription,
   { partitions, splits }: contract.DescribeSpaceResponse,
 ): Layout {
-  const groups = settings?.tagGroups.map(({ tags }) => ({
-    tags: tags.map((tag) => decodeValue(tag)),
-  }));
-  const routing = new Routing(routingName, groups, settings?.together);
-  const cuts = splits.map(({ parent, child, slot, tags, key, hash }) => {
-    const paths = key.flatMap((text) => parseFieldPath(text) ?? []);
-    const keys = { space: id, tags: tags.map((tag) => decodeValue(tag)), key: paths, hash };
-    return { parent, child, cut: { slot, keys: tags.length === 0 ? undefined : keys } };
+  const routing = new Routing(routingName, settings?.spread === true);
+  const cuts = splits.map(({ parent, child, slot, tags: moved }) => {
+    const tags = moved.map(({ tags: stored, key, hash }) => {
+      const all = stored.map((tag) => decodeValue(tag));
+      const paths = key.flatMap((text) => parseFieldPath(text) ?? []);
+      return { space: id, slot: routing.slotOfTag(all[0] ?? null), tags: all, key: paths, hash };
+    });
+    return { parent, child, cut: { slot, tags } };
   });
   return new Layout({ id, routing }, partitions, cuts);
 }
@@ -167,12 +156,8 @@ function quotasMessage(quotas: SpaceQuotas): contract.SpaceQuotasInit | undefine
 /** Checks and converts the settings of a new space. */
 export function settingsMessage(settings: SpaceSettings): contract.SpaceSettingsInit {
   checkOptions(settings, settingsChecks, 'settings');
-  const { together = false } = settings;
-  const groups = typeof together === 'boolean' ? [] : together;
   return {
     ...settings,
-    together: together === true,
-    tagGroups: groups.map((tags) => ({ tags: tags.map((tag) => encodeValue(toStored(tag))) })),
     errorsMax: failureLimit(settings.maxErrors),
     quotas: quotasMessage(settings),
   };
@@ -192,11 +177,8 @@ export function quotaChangeMessage(change: SpaceQuotas): contract.SetSpaceQuotas
 
 function settingsOf(settings: contract.SpaceSettings) {
   const quotas = settings.quotas ?? contract.SpaceQuotas.decode(new Uint8Array());
-  const groups = settings.tagGroups.map(({ tags }) =>
-    tags.map((tag) => fromStored(decodeValue(tag))),
-  );
   return {
-    together: groups.length > 0 ? groups : settings.together,
+    spread: settings.spread === true,
     tupleBytesMax: settings.tupleBytesMax,
     maxErrors: settings.errorsMax === noFailureLimit ? 0 : settings.errorsMax,
     maxTuples: quotas.tuplesMax,
@@ -229,12 +211,9 @@ export function checkExisting(
   const wanted = settingsOf(decode(encode(settingsMessage(given))));
   // For the size, 0 means the default.
   wanted.tupleBytesMax ||= space.tupleBytesMax;
-  // The order of a list does not matter.
-  const comparable = (setting: unknown = 0): unknown =>
-    Array.isArray(setting) ? new Set(setting.map(comparable)) : setting;
   const names = (Object.keys(wanted) as (keyof typeof wanted)[])
     .filter((name) => given[name] !== undefined)
-    .filter((name) => !isDeepStrictEqual(comparable(wanted[name]), comparable(space[name])));
+    .filter((name) => (wanted[name] ?? 0) !== (space[name] ?? 0));
   if (names.length === 0) return;
   const fixed = names.filter((name) => !(name in quotaChecks));
   const differences = (fixed.length > 0 ? fixed : names).map(

@@ -80,8 +80,8 @@ export class Placement {
     const template = compileTemplate(bytes);
     // Send the request anyway. The server explains what is wrong.
     if (isProblem(template)) return 0;
-    const { slot, partitions } = this.#layout.placeOfTemplate(template);
-    return slot === undefined ? 0 : (partitions?.[0] ?? 0);
+    const partitions = this.#layout.partitionsOfTemplate(template);
+    return partitions?.length === 1 ? (partitions[0] ?? 0) : 0;
   }
 
   #ofKey(tag: Uint8Array | null | undefined, key: Uint8Array | null | undefined): number {

@@ -145,5 +145,5 @@ test.serial('a new named reader gets no event of an earlier commit [15.1]', asyn
   const create = (): Promise<void> => space.readers.create('audit', jobs);
   await rightAfter(t, house, (tx) => tx.write(['job', 1, 0]), create);
   await node.advance(1_000);
-  t.is(await space.count([m.string, 'audit', m.rest]), 0);
+  t.is(await space.count(['tuplet/event', 'audit', m.rest]), 0);
 });

@@ -3,9 +3,9 @@
 import { Timestamp, type Writable } from '@tuplet/client';
 import type { Copy, Original, SpaceSettings } from '@tuplet/client/admin';
 import type { Step } from '@tuplet/client/internal';
-import { decodeTuple, decodeValue, type Value } from '@tuplet/proto';
+import { decodeTuple, decodeValue } from '@tuplet/proto';
 import type { Definition } from '@tuplet/tools/definitions';
-import { togetherToJson, valueFromJson, valueToJson } from '@tuplet/tools/value-json';
+import { valueFromJson, valueToJson } from '@tuplet/tools/value-json';
 import { optionsOf } from '../../core/partition/grid/definition.ts';
 import { inputStep } from '../../core/partition/jobs/job.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
@@ -16,7 +16,7 @@ import type {
   Definition as StoredDefinition,
   Step as StoredStep,
 } from '../../schema/gen/log.ts';
-import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';
+import type { ClusterMapState } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 
 export interface ExportedDefinition extends Definition {
@@ -52,10 +52,7 @@ export function spaceLines(spaces: ClusterMapState['spaces']): string[] {
     const like = (ids.get(settings.like) ?? id) < id ? settings.like : undefined;
     return lineOf({
       space: name,
-      // Write out what is together if the original space was dropped.
-      ...(like === undefined
-        ? { together: togetherToJson(settings.together ?? groupsOf(settings)) }
-        : { like }),
+      ...(like === undefined ? { spread: settings.isSpread === true } : { like }),
       tupleBytesMax: settings.tupleBytesMax,
       maxErrors: settings.failuresMax,
       maxTuples: settings.quotas?.tuplesMax,
@@ -66,14 +63,6 @@ export function spaceLines(spaces: ClusterMapState['spaces']): string[] {
       maxDoneBytes: settings.quotas?.doneBytesMax,
     });
   });
-}
-
-/** The tags that are together. False if there are none. */
-function groupsOf({
-  tagGroups = [],
-}: SpaceRecord['settings']): false | readonly (readonly Value[])[] {
-  const groups = tagGroups.map(({ tags }) => tags);
-  return groups.length > 0 && groups;
 }
 
 export function definitionLine(space: string, definition: StoredDefinition): string {
@@ -225,7 +214,7 @@ export function parseLine(text: string): ExportLine {
   if (typeof space !== 'string') throw new TypeError('space is missing');
   if (definition !== undefined)
     return { kind: 'definition', space, definition: parseDefinition(definition) };
-  if (tuple === undefined) return { kind: 'space', space, settings: parseSettings(others) };
+  if (tuple === undefined) return { kind: 'space', space, settings: Object(others) };
   if (!Array.isArray(tuple)) throw new TypeError('tuple must be a list');
   const { state, dead, deliveries, failures, crashes, reasons, steps, endingReason, trace } =
     others;
@@ -257,11 +246,6 @@ function parseDefinition(json: unknown): ExportedDefinition {
   const { tags, ...options } = Object(json);
   if (!Array.isArray(tags)) throw new TypeError('the tags of a definition must be a list');
   return { ...options, tags: tags.map(valueFromJson) };
-}
-
-function parseSettings(json: unknown): SpaceSettings {
-  const { together, ...settings } = Object(json);
-  return together === undefined ? settings : { ...settings, together: valueFromJson(together) };
 }
 
 function parseTime(name: string, text: unknown): Timestamp | undefined {

@@ -1,6 +1,8 @@
 /** `tuplet serve`: starts a server, applies changed settings, and stops it. */
+
 import { resolve } from 'node:path';
 import { isatty } from 'node:tty';
+import { blockCount } from '@tuplet/proto';
 import { defined } from '@tuplet/tools/defined';
 import { parseCount, parseDuration, parseSize } from '@tuplet/tools/duration';
 import { exitCodes, UsageError } from '@tuplet/tools/exit';
@@ -64,10 +66,10 @@ type ServeEnvironment = (
   dataDir: string,
 ) => Promise<Pick<NodeOptions, 'disk' | 'clock' | 'segmentBytes' | 'scrubPauseMs' | 'onStarted'>>;
 
-/** Hidden, because partitions split by themselves. Tests need it. */
+/** Hidden, because partitions split by themselves. Tests need it. With several, spaces are spread by default. */
 export function partitionsOption(): Option {
   return new Option('--partitions <count>', 'partitions of a new cluster')
-    .argParser(parseCount(1, 256))
+    .argParser(parseCount(1, blockCount))
     .hideHelp();
 }
 

@@ -7,8 +7,8 @@ import type { GroupId, NodeId } from '../../base/ids.ts';
 /** What a partition costs each node that has it. */
 export interface PartitionLoad {
   readonly bytes: number;
-  /** How many tuples are changed or read in a second. */
-  readonly workPerS: number;
+  /** The share of a core that its leader uses to decide and apply its calls. */
+  readonly cpuShare: number;
   /** Whether it is a child that is small enough to merge. */
   readonly isSmall?: boolean | undefined;
 }
@@ -17,9 +17,9 @@ export interface PartitionLoad {
 export type Loads = ReadonlyMap<GroupId, PartitionLoad>;
 
 /** Measurements vary, so two nodes count as even if they differ by this share of the average. */
-const tolerance: PartitionLoad = { bytes: 0.05, workPerS: 0.2 };
+const tolerance: PartitionLoad = { bytes: 0.05, cpuShare: 0.2 };
 /** An average below these is treated as if it were this high, so that small loads move nothing. */
-const averageMin: PartitionLoad = { bytes: 32 * 1_024 * 1_024, workPerS: 200 };
+const averageMin: PartitionLoad = { bytes: 32 * 1_024 * 1_024, cpuShare: 0.05 };
 /** The number of partitions decides only if work and bytes hardly differ. */
 const countImportance = 0.02;
 
@@ -39,7 +39,7 @@ export class Balance {
     held: readonly (readonly [GroupId, NodeId])[],
     nodeCount: number,
     loads: Loads,
-    fields: readonly ('bytes' | 'workPerS')[],
+    fields: readonly ('bytes' | 'cpuShare')[],
   ) {
     const each = nodeCount / Math.max(1, held.length);
     this.#measures = [

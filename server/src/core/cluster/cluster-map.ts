@@ -1,4 +1,4 @@
-import { equalBytes, limits } from '@tuplet/proto';
+import { blockCount, equalBytes, limits } from '@tuplet/proto';
 import { assert, present } from '../../base/assert.ts';
 import type {
   GroupId,
@@ -9,7 +9,7 @@ import type {
   Term,
   TimestampMs,
 } from '../../base/ids.ts';
-import { groupMax, replicasMax, spacesMax, splitPartitionsMax } from '../../base/limits.ts';
+import { replicasMax, spacesMax, splitPartitionsMax } from '../../base/limits.ts';
 import { isNodeKey } from '../../schema/checks.ts';
 import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';
 import type {
@@ -51,15 +51,8 @@ import {
   readerBytesProblem,
   spaceNameProblem,
   spaceSettingsProblem,
-  tagGroupsBytes,
   withHistoryOf,
 } from './space-checks.ts';
-
-/**
- * Maximum size of the groups of tags of all spaces together, in bytes. A restore must write the whole
- * map with one log entry.
- */
-const tagGroupsBytesMax = 768 * 1_024;
 
 /** The replicas of a removed partition can hold a few more elections, until their nodes have deleted them. */
 const termsSkipped = 1_000;
@@ -119,8 +112,6 @@ export class ClusterMap {
   #placementVersion = 0;
   /** Computed when needed. */
   #quotas: ReadonlyMap<SpaceId, SpaceQuotas> | undefined;
-  /** Size of the groups of tags of all existing spaces, in bytes. */
-  #tagGroupsBytes = 0;
 
   /**
    * Creates the map from a snapshot. Without one, creates the map of a cluster that does not exist
@@ -138,7 +129,6 @@ export class ClusterMap {
     this.#pendingChange = pendingChange;
     this.#now = { ...plain, access: plain.access };
     for (const each of [this.#byName, this.#byId, this.#dropped]) each.clear();
-    this.#tagGroupsBytes = 0;
     this.#quotas = undefined;
     for (const space of spaces) this.#add(space);
     for (const space of dropped) this.#dropped.set(space.id, space);
@@ -364,7 +354,7 @@ export class ClusterMap {
         return this.#bootstrap(command, entry.level);
       case 'create-space':
       case 'drop-space':
-        return this.#resultOf(command) ?? this.#change(command);
+        return this.#results.of(command) ?? this.#change(command);
       case 'forget-space':
         this.#dropped.delete(command.space);
         return { kind: 'done' };
@@ -445,7 +435,7 @@ export class ClusterMap {
     if (placement === undefined || !partitions.includes(parent))
       return busy(`partition ${parent} has merged`);
     // The cut may have been planned before another split, or by a node whose map lags.
-    if (this.#lineage.partitionAt(cut) !== parent)
+    if (!this.#lineage.hasTuplesOf(parent, cut))
       return busy(`the tuples to split off are no longer in partition ${parent}`);
     if (isMoving(placement)) return busy(`replicas of partition ${parent} are moving`);
     const child = partitionIds(splitPartitionsMax).find((each) => !groups.includes(each));
@@ -507,14 +497,6 @@ export class ClusterMap {
     this.#lineage = this.#lineage.with({ merges });
     this.#placementVersion += 1;
     this.#now.epoch += 1;
-  }
-
-  /** The stored result of a repeated request, if any. */
-  #resultOf(command: CreateSpaceCommand | DropMapSpaceCommand): MapOutcome | undefined {
-    const result = this.#results.of(command);
-    // The groups of tags are not in the stored result, so add them.
-    const space = this.#byId.get(result?.space.id as SpaceId);
-    return result === undefined || space === undefined ? result : { ...result, space };
   }
 
   #change(command: CreateSpaceCommand | DropMapSpaceCommand): MapOutcome {
@@ -599,7 +581,7 @@ export class ClusterMap {
     // A new leader may propose this entry again, because it does not know the first one. Only the
     // first one counts.
     if (this.bootstrapped) return { kind: 'done' };
-    assert(partitions >= 1 && partitions <= groupMax, 'the number of partitions must be 1 to 256');
+    assert(partitions >= 1 && partitions <= blockCount, 'each partition must have a block');
     this.#now.level = level;
     const initialMembers = command.initialMembers.map(withoutEmptyMachine);
     this.#now.clusterId = clusterId;
@@ -613,6 +595,7 @@ export class ClusterMap {
       backup: restored?.backup ?? '',
       restoredChildren: this.#lineage.groups.slice(partitions),
       idsSkipped: restored?.idsSkipped,
+      spreads: command.spreads,
     };
     for (const initialMember of initialMembers)
       this.#nodes.put({ ...initialMember, key: '', state: 'member' });
@@ -634,13 +617,7 @@ export class ClusterMap {
       return { kind: 'done' };
     }
     const tupleBytesMax = limits.tupleBytesDefault;
-    const unset = {
-      like: undefined,
-      failuresMax: undefined,
-      quotas: undefined,
-      together: undefined,
-    };
-    const settings = { tagGroups: [], tupleBytesMax, ...unset };
+    const settings = { like: undefined, tupleBytesMax, failuresMax: undefined, quotas: undefined };
     return this.#create({ kind: 'create-space', name: defaultSpaceName, settings });
   }
 
@@ -649,11 +626,11 @@ export class ClusterMap {
     const problem = this.#createProblem({ kind: 'create-space', name, settings });
     if (problem !== undefined) return { kind: 'rejected', problem };
     const model = settings.like === undefined ? undefined : this.#byName.get(settings.like);
-    const { together, tagGroups = [] } = model?.settings ?? settings;
+    const { isSpread = this.#now.bootstrap.spreads ?? false } = model?.settings ?? settings;
     const space: SpaceRecord = {
       id: this.#now.nextSpaceId,
       name,
-      settings: { ...settings, together, tagGroups },
+      settings: { ...settings, isSpread },
       // Copy the routing name of the other space. That space can then be dropped.
       routingName: model === undefined ? name : model.routingName,
       createdAtMs: this.#now.timestampMs,
@@ -685,18 +662,7 @@ export class ClusterMap {
       const message = `the cluster has reached its limit of ${spacesMax} spaces, including those that are being dropped`;
       return { reason: 'SPACES_EXHAUSTED', field: 'name', message, limit: spacesMax };
     }
-    const badQuota = quotasProblem(settings.quotas, 'settings.quotas');
-    if (badQuota !== undefined) return badQuota;
-    const model = like === undefined ? undefined : this.#byName.get(like);
-    const bytes = this.#tagGroupsBytes + tagGroupsBytes(model?.settings ?? settings);
-    if (bytes <= tagGroupsBytesMax) return undefined;
-    const message = `the groups of tags of all spaces would have ${bytes} bytes, limit ${tagGroupsBytesMax}`;
-    return {
-      reason: 'SPACES_EXHAUSTED',
-      field: 'settings.tag_groups',
-      message,
-      limit: tagGroupsBytesMax,
-    };
+    return quotasProblem(settings.quotas, 'settings.quotas');
   }
 
   #drop(name: string): MapOutcome {
@@ -705,7 +671,6 @@ export class ClusterMap {
     this.#byName.delete(name);
     this.#byId.delete(space.id);
     this.#quotas = undefined;
-    this.#tagGroupsBytes -= tagGroupsBytes(space.settings);
     this.#dropped.set(space.id, { id: space.id, name });
     this.#now.epoch += 1;
     return { kind: 'dropped', space, epoch: this.#now.epoch };
@@ -716,7 +681,6 @@ export class ClusterMap {
     this.#byName.set(space.name, space);
     this.#byId.set(space.id, space);
     this.#quotas = undefined;
-    this.#tagGroupsBytes += tagGroupsBytes(space.settings);
   }
 }
 

@@ -3,9 +3,11 @@ import { valueText } from '@tuplet/proto';
 import type { Cut } from '../../schema/gen/map.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
-export function cutText(map: Pick<ClusterMap, 'spaceById'>, { slot, keys }: Cut): string {
-  if (keys === undefined) return `the tags from slot ${slot} on`;
-  const name = map.spaceById(keys.space)?.name;
+export function cutText(map: Pick<ClusterMap, 'spaceById'>, { slot, tags = [] }: Cut): string {
+  const [first] = tags;
+  if (first === undefined) return `the tags from slot ${slot} on`;
+  const name = map.spaceById(first.space)?.name;
   const space = name === undefined ? 'a dropped space' : `space ${name}`;
-  return `keys of tag ${keys.tags.map(valueText).join(', ')} of ${space}`;
+  const names = tags.flatMap((each) => each.tags.map(valueText)).join(', ');
+  return `${first.hash > 0 ? 'keys of ' : ''}tag ${names} of ${space}`;
 }

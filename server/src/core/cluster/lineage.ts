@@ -1,5 +1,11 @@
 /** Finds the partitions to which splits and merges can have moved a tuple (protocol Y5, M6). */
-import { initialPartitionOf, KeyedTags, keyOf } from '@tuplet/proto';
+import {
+  CompiledCut,
+  hashesByPartition,
+  initialPartitionOf,
+  keyOf,
+  partitionOfSlot,
+} from '@tuplet/proto';
 import {
   counterOf,
   counterOfRevision,
@@ -101,12 +107,17 @@ export class Lineage {
     return this.partitions.includes(writer) ? descendants(this.splits, writer, isLater) : undefined;
   }
 
-  /** Y1: the partition that has the first slot or key that a cut would move. */
-  partitionAt(cut: Cut): PartitionId {
-    let partition = initialPartitionOf(cut.slot, this.initialPartitions) as PartitionId;
-    for (const split of this.splits)
-      if (split.parent === partition && movesStartOf(split.cut, cut)) partition = split.child;
-    return partition;
+  /** Y1: whether a partition has the first slot that a cut would move, or some of what it moves of each tag. */
+  hasTuplesOf(partition: PartitionId, { slot, tags = [] }: Cut): boolean {
+    const rootOfSlot = (each: number): number => initialPartitionOf(each, this.initialPartitions);
+    if (tags.length === 0)
+      return partitionOfSlot(this.splits, rootOfSlot(slot), slot) === partition;
+    return tags.every(({ space, slot: its, tags: [tag = null], hash }) => {
+      const placed = { space, slot: its, key: keyOf(tag) };
+      return (
+        hash < (hashesByPartition(this.splits, rootOfSlot(its), placed).get(partition)?.to ?? 0)
+      );
+    });
   }
 
   /**
@@ -128,16 +139,13 @@ export class Lineage {
   }
 }
 
-/** Whether a cut would move the first slot of another cut, or keys of the same tag. */
-function covers({ slot, keys }: Cut, other: Cut): boolean {
-  if (keys === undefined) return other.slot >= slot;
-  const tag = keyOf(other.keys?.tags[0] ?? null);
-  return other.keys?.space === keys.space && new KeyedTags(keys).hasTag(tag);
-}
-
-/** Whether a cut moves the first slot or key that another cut would move. */
-function movesStartOf(cut: Cut, other: Cut): boolean {
-  return covers(cut, other) && (other.keys?.hash ?? 0) >= (cut.keys?.hash ?? 0);
+/** Whether a cut would move the first slot of another cut, or tuples of the same tag. */
+function covers(cut: Cut, { slot, tags = [] }: Cut): boolean {
+  const compiled = CompiledCut.of(cut);
+  if (tags.length === 0) return compiled.space === undefined && slot >= cut.slot;
+  return tags.some(({ space, slot: its, tags: all }) =>
+    all.some((tag) => compiled.movesFrom({ space, slot: its, key: keyOf(tag) }) !== undefined),
+  );
 }
 
 function sorted(partitions: readonly PartitionId[]): PartitionId[] {

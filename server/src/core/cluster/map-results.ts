@@ -1,19 +1,12 @@
 import type { TimestampMs } from '../../base/ids.ts';
 import { limits } from '../../base/limits.ts';
-import type {
-  CreateSpaceCommand,
-  DropMapSpaceCommand,
-  MapResult,
-  SpaceQuotas,
-} from '../../schema/gen/map.ts';
+import type { CreateSpaceCommand, DropMapSpaceCommand, MapResult } from '../../schema/gen/map.ts';
 
 /**
  * How many results of changes to spaces the map stores, so that a resent change gets the same
  * answer. Each needs a few hundred bytes.
  */
 const mapResultsMax = 1_024;
-
-const noQuotas: SpaceQuotas = { tuplesMax: 0, bytesMax: 0, writeRateMax: 0 };
 
 type SpaceCommand = CreateSpaceCommand | DropMapSpaceCommand;
 
@@ -38,20 +31,8 @@ export class MapResults {
     return this.#results.get(keyOf({ kind: done, space: { name }, requestId }));
   }
 
-  /**
-   * Stores a result without the groups of tags, which can be long. The map has the whole space while
-   * it exists. After that, nothing of it must need a higher level.
-   */
   keep(result: MapResult): void {
-    const { space } = result;
-    const { tuplesMax, bytesMax, writeRateMax } = space.settings.quotas ?? noQuotas;
-    const settings = {
-      ...space.settings,
-      tagGroups: [],
-      together: undefined,
-      quotas: space.settings.quotas && { tuplesMax, bytesMax, writeRateMax },
-    };
-    this.#results.set(keyOf(result), { ...result, space: { ...space, settings } });
+    this.#results.set(keyOf(result), result);
     if (this.#results.size <= mapResultsMax) return;
     const [oldest] = this.#results.keys();
     if (oldest !== undefined) this.#results.delete(oldest);

@@ -67,7 +67,7 @@ export function nextLeaderMove(
   }
   const led = [...leaders].filter(([group]) => countsForBalance(map, group));
   const count = [...reachable].filter(isMember).length;
-  const balance = new Balance(led, count, loads === 'unknown' ? new Map() : loads, ['workPerS']);
+  const balance = new Balance(led, count, loads === 'unknown' ? new Map() : loads, ['cpuShare']);
   const [urgent] = forced.sort(
     (one, other) => balance.loadOf(one.node) - balance.loadOf(other.node),
   );

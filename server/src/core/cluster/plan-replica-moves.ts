@@ -105,7 +105,7 @@ class Plan {
         stayingOf(placement).map(({ node }) => [placement.group, node] as const),
       );
     const members = map.nodes().filter(({ state }) => state === 'member');
-    this.#balance = new Balance(held, members.length, loads, ['workPerS', 'bytes']);
+    this.#balance = new Balance(held, members.length, loads, ['cpuShare', 'bytes']);
     this.#targets = map.nodes().filter(({ id }) => this.#isThere(id, 'member'));
   }
 

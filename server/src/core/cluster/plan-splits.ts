@@ -10,10 +10,10 @@ import type { PlannedMap } from './plan-replica-moves.ts';
 export const busyShares = { busy: 0.6, overloaded: 0.7 };
 /** A split for load only helps if another node is less busy by this share of the time. */
 const roomShare = 0.25;
-/** A partition with less work is not what keeps a node busy. */
-export const workPerSMin = 200;
-/** Starved nodes get little done, so a partition that cannot split is already reported with this much work. */
-const reportedPerSMin = 50;
+/** A partition that uses less of a core is not what keeps a node busy. */
+export const cpuShareMin = 0.05;
+/** The average rises slowly, so a partition that cannot split is already reported at this share. */
+const reportedShareMin = 0.02;
 /** A partition is too coarse to balance if it has this many times the share of one node. */
 const coarseness = 1.3;
 /** A larger partition splits, because calls wait during a split, and a move copies all of it. */
@@ -25,7 +25,7 @@ const memoryShare = 1 / 16;
 /** A partition with less than this share of all bytes does not split for its size, so that 255 are enough. */
 const dataShare = 1 / 64;
 /**
- * With this many splits for each node, the cluster no longer splits for load. Otherwise one hostile user
+ * With this many splits of its own for each node, the cluster no longer splits for load. Otherwise one hostile user
  * would use up the numbers of partitions, and new nodes could no longer help.
  */
 const splitsPerNodeMax = 8;
@@ -59,40 +59,42 @@ export function splitCandidates(
   nodes: ReadonlyMap<NodeId, NodeUse>,
 ): readonly SplitCandidate[] {
   const members = map.nodes().filter(({ id, state }) => state === 'member' && nodes.has(id));
-  const total = { workPerS: 0, bytes: 0 };
-  for (const { workPerS, bytes } of loads.values()) {
-    total.workPerS += workPerS;
+  const total = { cpuShare: 0, bytes: 0 };
+  for (const { cpuShare, bytes } of loads.values()) {
+    total.cpuShare += cpuShare;
     total.bytes += bytes;
   }
-  // Otherwise each node applies every change, however many partitions there are.
+  // Otherwise each node applies every change, and a split only spreads the work of leaders.
   const canSpread = members.length > Math.min(map.replicaCount, countMachines(members));
   const evenBytes = canSpread
     ? Math.max(balancedBytesMin, (coarseness * total.bytes) / members.length)
     : bytesMax;
   const loadBlocker =
-    map.lineage.splits.length >= splitsPerNodeMax * members.length
+    map.lineage.splits.filter(({ requestId }) => !requestId).length >=
+    splitsPerNodeMax * members.length
       ? `the cluster has ${splitsPerNodeMax} splits for each node; add a node, or run \`tuplet cluster split\``
       : undefined;
   const idlest = Math.min(...members.map(({ id }) => nodes.get(id)?.busyShare ?? 1));
   const candidates: SplitCandidate[] = [];
-  for (const [partition, { workPerS, bytes }] of loads) {
+  for (const [partition, { cpuShare, bytes }] of loads) {
     const placement = map.placement(partition);
     if (placement === undefined || isMoving(placement)) continue;
     const uses = placement.replicas.flatMap(({ node }) => nodes.get(node) ?? []);
     const busyShare = Math.max(...uses.map((use) => use.busyShare));
     const blocker = memoryBlocker(bytes, uses);
-    const share = workPerS / total.workPerS;
-    const isBusy = workPerS >= reportedPerSMin && busyShare >= busyShares.busy;
+    const share = cpuShare / total.cpuShare;
+    const isBusy = cpuShare >= reportedShareMin && busyShare >= busyShares.busy;
     if (isBusy && share * (members.length + 1) > coarseness) {
       const shares = share * members.length;
-      const hasRoom = canSpread && idlest <= busyShare - roomShare;
-      const isUseful = hasRoom && shares > coarseness && workPerS >= workPerSMin;
+      const hasRoom = idlest <= busyShare - roomShare;
+      const isUseful = hasRoom && shares > coarseness && cpuShare >= cpuShareMin;
       const isUrgent = busyShare >= busyShares.overloaded;
       candidates.push({
         partition,
         only: undefined,
         byLoad: true,
         percent: movingPercent(shares),
+        keepsTagsWhole: !canSpread,
         isUseful,
         isUrgent,
         blocker: blocker ?? loadBlocker,

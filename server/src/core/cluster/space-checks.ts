@@ -1,23 +1,10 @@
 /** Checks the names and settings of spaces. Does not compare them with existing spaces. */
 
-import {
-  encodeValue,
-  failureLimitMax,
-  failuresMaxDefault,
-  Layout,
-  limits,
-  Routing,
-} from '@tuplet/proto';
-import { assert } from '../../base/assert.ts';
-import { frameBytesMax, nameBytesMax, tagBytesMax, tagsMax } from '../../base/limits.ts';
+import { failureLimitMax, failuresMaxDefault, Layout, limits, Routing } from '@tuplet/proto';
+import { nameBytesMax } from '../../base/limits.ts';
 import type { MapProblem } from '../../schema/gen/coordination.ts';
 import type { SpaceQuotas, SpaceRecord, SpaceSettings } from '../../schema/gen/map.ts';
 import type { Lineage } from './lineage.ts';
-
-assert(
-  2 * nameBytesMax + tagsMax * tagBytesMax < frameBytesMax / 2,
-  'a space with its groups of tags must fit into a batch',
-);
 
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9._/-]*$/;
 
@@ -43,9 +30,9 @@ export function spaceSettingsProblem(settings: SpaceSettings): MapProblem | unde
   if (settings.like !== undefined) {
     const problem = spaceNameProblem(settings.like, 'settings.like');
     if (problem !== undefined) return problem;
-    if (settings.together) {
-      const message = `set either like or together, not both; if ${settings.like} is together, the new space is, too`;
-      return { reason: 'REQUEST_INVALID', field: 'settings.together', message };
+    if (settings.isSpread !== undefined) {
+      const message = `set either like or spread, not both; if ${settings.like} is spread, the new space is, too`;
+      return { reason: 'REQUEST_INVALID', field: 'settings.spread', message };
     }
   }
   const bytesMax = settings.tupleBytesMax;
@@ -124,18 +111,9 @@ export function failuresMaxOf({ failuresMax }: SpaceSettings): number {
   return failuresMax ?? failuresMaxDefault;
 }
 
-/** Maximum size of a space's groups of tags in the map, in bytes. */
-export function tagGroupsBytes({ tagGroups = [] }: SpaceSettings): number {
-  const sizes = tagGroups.flatMap(({ tags }) => [
-    16,
-    ...tags.map((tag) => encodeValue(tag).length),
-  ]);
-  return sizes.reduce((sum, size) => sum + size, 0);
-}
-
 /** Maps the tuples of a space to slots. */
 export function routingOf({ routingName, settings }: SpaceRecord): Routing {
-  return new Routing(routingName, settings.tagGroups, settings.together);
+  return new Routing(routingName, settings.isSpread === true);
 }
 
 /** Where the tuples of a space are after these splits. */

@@ -201,11 +201,6 @@ export class Leader implements RowObserver {
     return (isKnown && storedOutcome(state, message.operation)) || { kind: 'moved', layout };
   }
 
-  /** How many tuples this leader has changed or read. */
-  get work(): number {
-    return this.#context.load.work;
-  }
-
   /** Decides where the partition should split. */
   planSplit(request: PlanSplit): Omit<SplitPlanned, 'kind'> {
     return planSplit(this.#context, request);

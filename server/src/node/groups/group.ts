@@ -221,6 +221,8 @@ export abstract class Group<Command, Outcome = unknown> {
   readonly #damagedThere = new Map<number, 'files' | 'state'>();
   /** The last applied timestamp, and when this replica applied it. */
   #lastTimestamp = { timestampMs: 0, sinceMs: 0 };
+  /** How long turns have worked for it since its last leadership on this node began, in ms. */
+  busyMs = 0;
   /** Callers of `readIndex` that are waiting. */
   readonly #indexRequests = new Set<(index: LogIndex | undefined) => void>();
   /** When this entry is committed, a majority has applied the configuration. */
@@ -723,6 +725,7 @@ export abstract class Group<Command, Outcome = unknown> {
     const leadership: Leadership = { term, timestamps, leadIndex, barrierIndex: 0 };
     this.#leadership = leadership;
     this.#ledTerm = term;
+    this.busyMs = 0;
     leadership.leadIndex = this.propose(this.leadCommand, nowMs);
     this.touched = true;
   }

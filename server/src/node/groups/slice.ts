@@ -27,6 +27,16 @@ export class Slice {
     this.nowMs = this.#clock.monotonicMs();
     return this.nowMs >= this.#endMs;
   }
+
+  /** Adds the time since `startMs` to a group. */
+  charge(group: Timed, startMs: number): void {
+    group.busyMs += this.#clock.monotonicMs() - startMs;
+  }
+}
+
+/** A group whose time is measured. */
+interface Timed {
+  busyMs: number;
 }
 
 /** The work that `inTurn` does for each group. */
@@ -40,7 +50,7 @@ export interface Worker<G> {
  * Gives each group one share of work in turn, until there is no work or the slice is over. Returns
  * the index of the group to start with next time, so that a busy group does not starve the others.
  */
-export function inTurn<G>(
+export function inTurn<G extends Timed>(
   groups: readonly G[],
   first: number,
   slice: Slice,
@@ -54,7 +64,9 @@ export function inTurn<G>(
       const group = groups[at] as G;
       if (!wants(group)) continue;
       if (slice.over()) return at;
+      const { nowMs } = slice;
       work(group, slice);
+      slice.charge(group, nowMs);
       if (wants(group)) again = true;
     }
   }

@@ -16,7 +16,7 @@ export interface HostOptions {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly random: Random;
-  /** Initial number of partitions. For existing data it must not change. */
+  /** For tests: the initial number of partitions. With several, spaces are spread by default. It must not change. */
   readonly partitions?: number;
   /** Number of partitions of a new cluster if `partitions` is undefined. Default: one for each initial member. */
   readonly partitionsDefault?: number | undefined;

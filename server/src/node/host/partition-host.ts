@@ -368,11 +368,15 @@ export class PartitionHost {
   }
 
   /** The size and the work of a partition. Undefined unless this node serves it. */
-  loadOf(group: GroupId): Pick<GroupStatus, 'bytes' | 'work' | 'isSmall'> | undefined {
+  loadOf(group: GroupId): Pick<GroupStatus, 'bytes' | 'busyMs' | 'isSmall'> | undefined {
     const led = this.#parts.groups.partition(group as PartitionId);
     if (led?.leader === undefined) return undefined;
-    const { state, leader } = led;
-    return { bytes: state.dataBytes, work: leader.work, isSmall: isSmall(state) || undefined };
+    const { state, busyMs } = led;
+    return {
+      bytes: state.dataBytes,
+      busyMs: Math.floor(busyMs),
+      isSmall: isSmall(state) || undefined,
+    };
   }
 
   /** Estimates what each replica of a partition needs on this node. */

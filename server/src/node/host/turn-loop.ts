@@ -337,7 +337,9 @@ export class TurnLoop {
       if (!group.touched) continue;
       this.#firstToFlush = at;
       if (slice.over()) break;
-      group.flush(slice.nowMs);
+      const { nowMs } = slice;
+      group.flush(nowMs);
+      slice.charge(group, nowMs);
     }
     this.#flushedMs += this.#clock.monotonicMs() - startMs;
   }

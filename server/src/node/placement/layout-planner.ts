@@ -103,7 +103,8 @@ export class LayoutPlanner {
     const { cut, text } = planned;
     const cause = `partition ${request.partition} is too ${request.byLoad ? 'busy' : 'large'}`;
     if (cut === undefined && isUrgent) onBlocked(`${cause}, and ${text}`);
-    if (cut === undefined || !isUseful) return false;
+    const dividesTag = cut?.tags?.some(({ hash }) => hash > 0);
+    if (cut === undefined || !isUseful || (dividesTag && request.keepsTagsWhole)) return false;
     change({ kind: 'begin-split', parent: request.partition, cut }, (outcome) => {
       if (outcome.kind !== 'rejected') onPlanned(`${cause}: splitting it ${text}`);
       else if (outcome.problem.reason === 'CANNOT_SPLIT')

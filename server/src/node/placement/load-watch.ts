@@ -10,7 +10,7 @@ import type { NodeStatus } from '../../schema/gen/coordination.ts';
 const pollMs = 2_000;
 /**
  * Each round keeps this share of all earlier measurements. Those of a node's CPU lose half their weight in 10 s.
- * Those of work need 45 s, because a partition that catches up after a pause must not look larger than it is.
+ * Those of a partition need 45 s, because a partition that catches up after a pause must not look larger than it is.
  */
 const decays = { busy: 0.87, work: 0.97 };
 /** The second round gives the first rates. When the third begins, its answers have arrived. */
@@ -86,7 +86,7 @@ export class LoadWatch {
     return new Map(
       Array.from(this.#partitions, ([partition, { bytes, isSmall, work }]) => [
         partition,
-        { bytes, isSmall, workPerS: 1_000 * work.perMs },
+        { bytes, isSmall, cpuShare: work.perMs },
       ]),
     );
   }
@@ -123,11 +123,11 @@ export class LoadWatch {
     busy.add(0, status.health.busyMs);
     this.#nodes.set(node, { status, busy });
     this.#followLayout();
-    for (const { group, term, bytes, isSmall, work: count = 0 } of status.groups) {
+    for (const { group, term, bytes, isSmall, busyMs = 0 } of status.groups) {
       const { partitions } = this.#options.cluster.lineage;
       if (bytes === undefined || !partitions.includes(group as PartitionId)) continue;
       const work = this.#partitions.get(group as PartitionId)?.work ?? new Rate(decays.work);
-      work.add(term, count);
+      work.add(term, busyMs);
       this.#partitions.set(group as PartitionId, { bytes, isSmall, work });
     }
   }

@@ -1,5 +1,5 @@
 /** Merges the partitions of a tag for a new definition, and spreads tags on a test server. Works on any node. */
-import { KeyedTags, keyOf, type Value, valueText } from '@tuplet/proto';
+import { CompiledCut, keyOf, type Value, valueText } from '@tuplet/proto';
 import type { Cancel } from '../../base/environment.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { spreadPrefix } from '../../core/cluster/plan-merges.ts';
@@ -46,11 +46,12 @@ export class TagArranger implements Arranger {
     for (let failures = 0; failures < failuresMax; ) {
       await this.#settled(signal);
       const space = new RoutedSpace(record, partitions.map);
-      const holders = space.partitionsOfTag(tag);
-      if (wanted === 'whole' ? holders.length === 1 : holders.length >= spreadPartitions)
+      const last = wanted === 'spread' ? undefined : lastSplitOf(space, tag, wanted);
+      if (wanted === 'spread' ? space.partsOfTag(tag).length >= spreadPartitions : !last)
         return 'done';
-      const command =
-        wanted === 'whole' ? nextMerge(space, tag) : await this.#nextSplit(space, tag, signal);
+      const command: MapCommand | undefined = last
+        ? { kind: 'begin-merge', child: space.lineage.firstToUndo(last).child }
+        : await this.#nextSplit(space, tag, signal);
       if (command === undefined || signal.aborted) return 'busy';
       if (command.kind === 'begin-merge') {
         if (await this.#isLarge(command.child)) return 'too-large';
@@ -131,10 +132,14 @@ function next(subscribe: (run: () => void) => Cancel, signal: AbortSignal): Prom
   });
 }
 
-/** Undoes the newest split of a tag, or first a later one between slots that is in its way (M1). */
-function nextMerge({ id, lineage }: RoutedSpace, tag: Value): MapCommand | undefined {
-  const isOwn = ({ cut: { keys } }: Split): boolean =>
-    keys?.space === id && new KeyedTags(keys).hasTag(keyOf(tag));
-  const split = lineage.splits.findLast(isOwn);
-  return split && { kind: 'begin-merge', child: lineage.firstToUndo(split).child };
+/** The newest split that keeps a tag from this layout. */
+function lastSplitOf(
+  { id, lineage }: RoutedSpace,
+  tag: Value,
+  layout: 'whole' | 'unmoved',
+): Split | undefined {
+  return lineage.splits.findLast(({ cut }) => {
+    const moved = CompiledCut.of(cut).ofTag(id, keyOf(tag));
+    return moved !== undefined && (moved.hash > 0 || layout === 'unmoved');
+  });
 }

@@ -1,3 +1,4 @@
+import { blockCount } from '@tuplet/proto';
 import { type GroupId, type LogIndex, type PartitionId, randomId } from '../../base/ids.ts';
 import { bootstrapLearners } from '../../core/cluster/machines.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
@@ -151,11 +152,16 @@ export class GroupStarter {
 
   #foundCluster(): void {
     const { initialMembers, replicaCount } = this.#bootstrap;
-    const { random, restore, partitionsDefault = initialMembers.length } = this.#options;
+    const {
+      random,
+      restore,
+      partitionsDefault = Math.min(initialMembers.length, blockCount),
+    } = this.#options;
     const { partitions = restore?.partitions ?? partitionsDefault } = this.#options;
     const clusterId = randomId(random);
     const command = {
       ...({ kind: 'bootstrap', clusterId, partitions, replicaCount, initialMembers } as const),
+      spreads: (this.#options.partitions ?? 1) > 1 || undefined,
       ...(restore === undefined ? {} : { restored: restore.map }),
     };
     this.#parts.groups.map.call(command, this.#parts.loop.nowMs, () => undefined);

@@ -1,5 +1,5 @@
 /** Checks the options of a host on their own and against the existing data. */
-import { groupMax } from '../../base/limits.ts';
+import { blockCount } from '@tuplet/proto';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import { isAlone, membersOf } from '../../core/raft/configuration.ts';
 import type { HostOptions } from '../host/host-options.ts';
@@ -11,7 +11,7 @@ import { StartError } from './start-error.ts';
 export function checkOptions({ partitions: wanted, restore }: HostOptions): void {
   if (wanted === undefined) return;
   if (!isPartitionCount(wanted)) {
-    const message = `a cluster can have 1 to ${groupMax} partitions, got ${wanted}`;
+    const message = `a cluster can have 1 to ${blockCount} partitions, got ${wanted}`;
     throw new StartError('PARTITIONS_RANGE', message);
   }
   const backed = restore?.partitions;
@@ -66,5 +66,5 @@ function checkAlone({ peers }: HostOptions, { map, replicas }: RecoveredState): 
 }
 
 function isPartitionCount(count: number): boolean {
-  return Number.isInteger(count) && count >= 1 && count <= groupMax;
+  return Number.isInteger(count) && count >= 1 && count <= blockCount;
 }

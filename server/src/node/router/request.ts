@@ -195,7 +195,8 @@ export interface ArrangeRequest {
   readonly kind: 'arrange';
   readonly space: SpaceRef;
   readonly tag: Value;
-  readonly layout: 'whole' | 'spread';
+  /** `whole`: in one partition. `unmoved`: in that of its slot. `spread`: divided, as a test server does. */
+  readonly layout: 'whole' | 'unmoved' | 'spread';
 }
 
 /** `many` only changes the error for too large answers. A plain read has `max` 1 and `min` 1. */

@@ -4,14 +4,13 @@
  */
 
 import {
+  CompiledCut,
   canonicalTuple,
   durationMsMax,
   ELEMENT_TAG,
   eventTag,
   FieldOffsets,
-  identityOfValue,
   isProblem,
-  KeyedTags,
   type Layout,
   type Problem,
   type Routing,
@@ -53,12 +52,7 @@ export interface MapView {
 /** The partitions that can contain matches of a template. */
 export interface Target {
   readonly template: Template;
-  /** The slot of a pinned template (semantics 6.8). Undefined for other templates. */
-  readonly slot: Slot | undefined;
-  /**
-   * One partition if the template is pinned. Otherwise all that can contain a match, sorted by
-   * number, at least one.
-   */
+  /** Sorted by number, at least one. */
   readonly partitions: readonly PartitionId[];
 }
 
@@ -152,24 +146,23 @@ export class RoutedSpace {
     if (isProblem(compiled)) return rejectedArgument(compiled, field);
     const known = this.#spreadTargets.get(compiled);
     if (known !== undefined) return known;
-    const { slot, partitions = this.lineage.partitions } = this.#layout.placeOfTemplate(compiled);
-    const target = { template: compiled, slot, partitions } as Target;
-    if (lasts && slot === undefined) this.#spreadTargets.set(compiled, target);
+    const partitions = this.#layout.partitionsOfTemplate(compiled) ?? this.lineage.partitions;
+    const target = { template: compiled, partitions } as Target;
+    if (lasts && partitions.length > 1) this.#spreadTargets.set(compiled, target);
     return target;
   }
 
   /** The slots in which a template can match. Undefined: all. */
   slotsOf(template: Template | undefined): readonly Slot[] | undefined {
-    const where = template && this.#routing.slotsOfTemplate(template);
-    if (where === undefined || where.kind === 'all') return undefined;
-    return (where.kind === 'pinned' ? [where.slot] : where.slots) as readonly Slot[];
+    return template && (this.#routing.slotsOfTemplate(template) as readonly Slot[] | undefined);
   }
 
   /** Whether a cut can move matches of a template, or without one, tuples of this space. */
-  mayMove({ slot, keys }: Cut, template: Template | undefined): boolean {
-    const slots = this.slotsOf(template);
-    if (keys === undefined) return slots?.some((each) => each >= slot) ?? true;
-    return keys.space === this.id && (slots?.includes(slot) ?? true);
+  mayMove(cut: Cut, template: Template | undefined): boolean {
+    const compiled = CompiledCut.of(cut);
+    if (compiled.space === undefined)
+      return this.slotsOf(template)?.some((slot) => slot >= cut.slot) ?? true;
+    return compiled.space === this.id && (!template || compiled.mayMoveMatch(template));
   }
 
   /** The canonical tuple of two encoded values, or why one of them is invalid. */
@@ -196,14 +189,9 @@ export class RoutedSpace {
     return this.#layout.partitionsOfTag(tag) as readonly PartitionId[];
   }
 
-  /** Whether two tags are sure to stay in the same slot. */
-  areTogether(one: Value, other: Value): boolean {
-    const { together = false, tagGroups = [] } = this.record.settings;
-    const wanted = [one, other].map(identityOfValue);
-    return (
-      together ||
-      tagGroups.some(({ tags }) => wanted.every((tag) => tags.map(identityOfValue).includes(tag)))
-    );
+  /** See `Layout.partsOfTag`. */
+  partsOfTag(tag: Value): ReturnType<Layout['partsOfTag']> {
+    return this.#layout.partsOfTag(tag);
   }
 
   /** Y5: the partitions that can have a tuple, or why there are none. `field` names the id in the error. */
@@ -239,12 +227,10 @@ export class RoutedSpace {
   }
 
   /** Whether a cut has moved a tuple of this space, if its partition had the tuple then. */
-  moves({ slot, keys }: Cut, tuple: Uint8Array): boolean {
+  moves(cut: Cut, tuple: Uint8Array): boolean {
     const offsets = this.#offsets.scan(tuple);
-    if (keys === undefined) return this.#routing.slotOfTuple(tuple, offsets) >= slot;
-    const tags = new KeyedTags(keys);
-    const hasTag = keys.space === this.id && tags.has(tuple, offsets);
-    return hasTag && tags.hashTuple(tuple, offsets) >= keys.hash;
+    const slot = this.#routing.slotOfTuple(tuple, offsets);
+    return CompiledCut.of(cut).moves(this.id, slot, tuple, offsets);
   }
 
   /** All partitions. */

@@ -9,7 +9,7 @@ import { readChildContents } from '../../../schema/gen/snapshot.ts';
 import { isPlain, plainDefinition } from '../../partition/grid/definition.ts';
 import type { Defined } from '../../partition/grid/definitions.ts';
 import type { LeaderContext } from './leader-context.ts';
-import { slotOf } from './own-definitions.ts';
+import { holds, isCopy } from './own-definitions.ts';
 
 /** A version is a uint32. */
 const versionMax = 2 ** 32 - 1;
@@ -20,11 +20,9 @@ const versionMax = 2 ** 32 - 1;
  * oldest plain ones. So each entry replaces such a copy with a plain definition.
  */
 export function removalsBefore(context: LeaderContext, closed: Closed): DefineCommand[] {
-  const { definitions, family } = context.state;
-  const belongsToChild = (defined: Defined): boolean => {
-    const slot = slotOf(context, defined);
-    return slot !== undefined && family.regainsSlot(slot, closed.merge.split);
-  };
+  const { definitions } = context.state;
+  const belongsToChild = (defined: Defined): boolean =>
+    isCopy(context, defined) && holds(context, defined, closed.merge.split) === true;
   const copies = definitions
     .all()
     .filter((each) => !isPlain(each.definition) && belongsToChild(each));

@@ -1,30 +1,39 @@
 /**
- * Distinguishes a partition's own definitions from its copies. A split between slots leaves all definitions on both sides, but
+ * Distinguishes a partition's own definitions from its copies. A split leaves definitions on both sides, but
  * `define` updates only the partition that has the tag.
  */
+import type { Split } from '../../../schema/gen/map.ts';
 import { routingOf } from '../../cluster/space-checks.ts';
 import type { Defined } from '../../partition/grid/definitions.ts';
 import type { LeaderContext } from './leader-context.ts';
 
-/** The slot of a definition's tags. Undefined if the leader's map lacks their space. */
-export function slotOf(
-  { ports }: LeaderContext,
-  { space, definition }: Defined,
-): number | undefined {
+/**
+ * Whether the partition has tuples of a definition, or would have without one of its splits. Undefined if the leader's map
+ * lacks their space.
+ */
+export function holds(
+  { ports, state }: LeaderContext,
+  {
+    space,
+    definition: {
+      tags: [tag = null],
+    },
+  }: Defined,
+  undone?: Split,
+): boolean | undefined {
   const record = ports.map.spaceById(space);
-  return record && routingOf(record).slotOfTag(definition.tags[0] ?? null);
+  const slot = record && routingOf(record).slotOfTag(tag);
+  return slot === undefined ? slot : state.family.hashesOf(space, slot, tag, undone) !== undefined;
 }
 
 /** Whether the partition is known to have the tags of a definition. */
 export function isOwn(context: LeaderContext, defined: Defined): boolean {
-  const slot = slotOf(context, defined);
-  return slot !== undefined && context.state.family.hasSlot(slot);
+  return holds(context, defined) === true;
 }
 
-/** Whether another partition is known to have them. */
+/** Whether only other partitions are known to have them. */
 export function isCopy(context: LeaderContext, defined: Defined): boolean {
-  const slot = slotOf(context, defined);
-  return slot !== undefined && !context.state.family.hasSlot(slot);
+  return holds(context, defined) === false;
 }
 
 /** Whether the partition has a definition in a space that is newer than the leader's map. */

@@ -208,7 +208,7 @@ function needsOnePartition(
   space: SpaceId,
   definition: Definition,
 ): RequestRejection | undefined {
-  const [cut] = definition.tags.flatMap((tag) => state.family.keyCutsOf(space, tag));
+  const [cut] = definition.tags.flatMap((tag) => state.family.keyCutOf(space, tag) ?? []);
   if (cut === undefined) return undefined;
   const broken = [
     // Without a key, the tuples stay where the old one has put them.

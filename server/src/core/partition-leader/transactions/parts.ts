@@ -22,6 +22,7 @@ import type { Outcome } from '../../partition/outcome.ts';
 import { type Footprint, nameOf } from '../../partition/store/intents.ts';
 import { noRow } from '../../partition/store/rows.ts';
 import { footprintOf, graceMs } from '../../partition/transactions/commit.ts';
+import type { Draft } from '../../partition/transactions/plan.ts';
 import { isDropped, lockedTooLong, rejectionOfGrowth, spaceDropped } from '../context/admission.ts';
 import { awaitIntents, queuesOfSpace } from '../context/awaiting.ts';
 import { growthOfEffects } from '../context/growth.ts';
@@ -70,6 +71,7 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
 export interface ReadyPart {
   readonly kind: 'ready';
   readonly part: Part;
+  readonly drafts: readonly Draft[];
   readonly footprint: Footprint;
   readonly reads: readonly OpenRead[];
   readonly place: Place | undefined;
@@ -166,7 +168,7 @@ export class Parts {
 
   /** Logs the entry of a part that is ready. Until it is applied, no take gets the tuples that it changes. */
   log(
-    { part, footprint, reads, place, reserved }: ReadyPart,
+    { part, drafts, footprint, reads, place, reserved }: ReadyPart,
     command: Command,
     done: (outcome: Outcome) => void,
   ): void {
@@ -178,6 +180,7 @@ export class Parts {
     for (const tuple of part.locked) locks.enterChange(tuple);
     for (const tuple of prepared) this.#preparing.set(tuple, command);
     for (const amount of inFlight) amounts.count(amount, 1);
+    this.#context.load.countCommit(drafts, footprint);
     this.#takes.logWrites(command, slots, (outcome) => {
       for (const tuple of part.locked) locks.leaveChange(tuple);
       for (const tuple of prepared) this.#preparing.delete(tuple);
@@ -271,6 +274,7 @@ export class Parts {
     return {
       kind: 'ready',
       part: { space, changes: planned.changes, checks, locked },
+      drafts: planned.plan.drafts,
       footprint,
       reads,
       place,

@@ -1,6 +1,6 @@
 /** Chooses the tuples for the changes of a transaction, and plans them on the applied state. */
 
-import { fieldPaths, manyMax, matching, type Template } from '@tuplet/proto';
+import { fieldPaths, keyOf, manyMax, matching, type Template } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import { flatMap, merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
@@ -154,18 +154,26 @@ class Planner {
     return mismatch ?? (this.#fixesKey(template) ? undefined : rejected('open-key'));
   }
 
-  /** Semantics 3.11: whether no split can ever divide the matches of a template, which has only one slot. */
+  /** Semantics 3.11: whether no split can ever divide the matches of a template. */
   #fixesKey({ alternatives }: Template): boolean {
     const { definitions } = this.#context.state;
     const { space } = this.#planning;
-    const hashes = new Set<number | undefined>();
-    for (const pattern of definitions.hasSpace(space) ? alternatives : [])
-      for (const tag of tagKeys(pattern) ?? []) {
+    let first: string | undefined;
+    for (const pattern of alternatives) {
+      const tags = tagKeys(pattern);
+      if (tags === undefined) return false;
+      for (const tag of tags) {
         const { definition, keyed } = definitions.ofKey(space, tag) ?? {};
-        if (definition?.key.length && !definition.forbidsSplit)
-          hashes.add(keyed?.hashPattern(pattern));
+        const canSplit = definition?.key.length && !definition.forbidsSplit;
+        const hash = canSplit ? keyed?.hashPattern(pattern) : 0;
+        if (hash === undefined) return false;
+        if (alternatives.length + tags.length === 2) return true;
+        const place = `${hash} ${(definition ? keyOf(definition.tags[0] ?? null) : tag).join()}`;
+        first ??= place;
+        if (place !== first) return false;
       }
-    return hashes.size <= 1 && !hashes.has(undefined);
+    }
+    return true;
   }
 
   /** Replaces each take by a change for each of its tuples. Undefined if its read is no longer valid. */

@@ -128,7 +128,7 @@ export class JobWaiters implements Waker {
     const lineage = { ...ports.map.lineage, splits: state.family.splits };
     const layout = this.#layouts.get(id) ?? layoutOf(space, lineage);
     this.#layouts.set(id, layout);
-    return layout.placeOfTemplate(templateOf(need)).partitions?.length !== 1;
+    return layout.partitionsOfTemplate(templateOf(need))?.length !== 1;
   }
 
   // Wake-ups

@@ -8,7 +8,7 @@ import {
   decodeValue,
   FieldOffsets,
   identityOfValue,
-  KeyedTags,
+  KeyHasher,
   keyOf,
   NumberMap,
   type Value,
@@ -18,7 +18,6 @@ import type { StateLimits } from '../../../base/limits.ts';
 import { definitionsBytesMax } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
 import type { Definition, Limit } from '../../../schema/gen/log.ts';
-import type { KeyCut } from '../../../schema/gen/map.ts';
 import type { DefinitionItem, TakesUntil } from '../../../schema/gen/snapshot.ts';
 import type { JobCounter, JobParts } from '../jobs/job-parts.ts';
 import type { FieldMask } from '../store/field-mask.ts';
@@ -36,7 +35,7 @@ type DefinitionParts = KeyParts & { readonly limits: StateLimits };
 /** The parts of a partition's state that a change by key needs. It can replace a job. */
 export interface GridParts extends JobParts, KeyParts {
   readonly definitions: Definitions;
-  readonly family: { keyCutsOf(space: SpaceId, tag: Value): readonly KeyCut[] };
+  readonly family: { keyCutOf(space: SpaceId, tag: Value): Pick<Definition, 'key'> | undefined };
   readonly limits: StateLimits;
   revisionAt(index: LogIndex): LogIndex;
 }
@@ -49,7 +48,7 @@ export interface Defined {
   readonly fields: NamedFields | undefined;
   readonly hashKey: ReturnType<typeof keyHasher>;
   /** Hashes the keys for splits. */
-  readonly keyed: KeyedTags;
+  readonly keyed: KeyHasher;
   /** Undefined unless the key is unique. */
   readonly keys: UniqueKeys | undefined;
   readonly takes: RecentTakes;
@@ -294,7 +293,7 @@ export function newDefined(
 ): Defined {
   const hashKey = keyHasher(space, definition);
   const fields = definition.fields.length > 0 ? new NamedFields(definition) : undefined;
-  const keyed = new KeyedTags(definition);
+  const keyed = new KeyHasher(definition.key);
   return { space, definition, fields, hashKey, keyed, keys, takes, jobTags: new Set() };
 }
 

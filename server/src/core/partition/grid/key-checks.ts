@@ -191,7 +191,7 @@ export function changesKey(
   old: Uint8Array,
   next: Uint8Array,
 ): boolean {
-  const [cut] = family.keyCutsOf(space, tagOf(old));
+  const cut = family.keyCutOf(space, tagOf(old));
   const key = cut?.key ?? definitions.ofTuple(space, old)?.definition.key ?? [];
   if (key.length === 0) return false;
   const before = encodeKeyFields(key, old, offsets.scan(old));

@@ -1,7 +1,8 @@
 /** Decides whether a partition can split now, and at a given cut. */
 
+import { identityOfValue } from '@tuplet/proto';
 import type { Definition } from '../../../schema/gen/log.ts';
-import type { Cut } from '../../../schema/gen/map.ts';
+import type { Cut, TagCut } from '../../../schema/gen/map.ts';
 import { hasKeyOf, isLimit } from '../grid/definition.ts';
 import type { SplitParts } from './split-parts.ts';
 
@@ -25,10 +26,14 @@ export function definitionBlocker(definition: Definition | undefined): string | 
 
 /** Whether a cut is safe in the present state. The leader has checked it earlier, but much can have changed since. */
 export function canCut(state: SplitParts, cut: Cut): boolean {
-  if (!isQuiet(state)) return false;
-  if (cut.keys === undefined) return true;
-  const { space, tags } = cut.keys;
-  const { definition } = state.definitions.ofTag(space, tags[0] ?? null) ?? {};
-  if (definition === undefined || definitionBlocker(definition) !== undefined) return false;
-  return hasKeyOf(definition, cut.keys);
+  return isQuiet(state) && (cut.tags ?? []).every((each) => fitsDefinitions(state, each));
+}
+
+function fitsDefinitions({ definitions }: SplitParts, cut: TagCut): boolean {
+  const all = cut.tags.map((tag) => definitions.ofTag(cut.space, tag)?.definition);
+  if (cut.hash > 0)
+    return all.every((each) => each && !definitionBlocker(each) && hasKeyOf(each, cut));
+  // Tags that share a definition must move together.
+  const moved = new Set(cut.tags.map(identityOfValue));
+  return all.every((each) => each?.tags.every((tag) => moved.has(identityOfValue(tag))) ?? true);
 }

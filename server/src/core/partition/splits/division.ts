@@ -3,13 +3,15 @@
  * replica. The work is done in slices, because a million tuples take seconds.
  */
 
-import { FieldOffsets, fieldPaths, KeyedTags } from '@tuplet/proto';
+import { CompiledCut, FieldOffsets } from '@tuplet/proto';
+import { flatMap } from '../../../base/collections.ts';
 import { addressOf, placeAt } from '../../../base/file-address.ts';
 import type { PartitionId, Sequence, SpaceId } from '../../../base/ids.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
 import { handedBytes } from '../sessions/sessions.ts';
 import { recordsOf } from '../store/byte-log.ts';
 import { noRow, type Row, RowContent } from '../store/rows.ts';
+import { isComplete } from '../store/stub.ts';
 import { childrenWith } from './forward.ts';
 import type { Division, SplitParts } from './split-parts.ts';
 
@@ -21,18 +23,18 @@ const sliceBytes = 1_024 * 1_024;
 const offsets = new FieldOffsets();
 
 /** Returns a function that says whether a cut moves a tuple. */
-export function sideOf(
-  { tuples }: Pick<SplitParts, 'tuples'>,
-  { slot, keys }: Cut,
-): (row: Row) => boolean {
+export function sideOf({ tuples }: Pick<SplitParts, 'tuples'>, cut: Cut): (row: Row) => boolean {
   const { rows } = tuples;
-  if (keys === undefined) return (row) => rows.slot(row) >= slot;
-  const tags = new KeyedTags(keys);
-  const paths = [...fieldPaths.slice(0, 1), ...keys.key];
+  const compiled = CompiledCut.of(cut);
+  const { space } = compiled;
+  if (space === undefined) return (row) => rows.slot(row) >= cut.slot;
   return (row) => {
-    if (rows.slot(row) !== slot || rows.space(row) !== keys.space) return false;
-    const bytes = tuples.scanWith(row, paths, offsets);
-    return tags.has(bytes, offsets) && tags.hashTuple(bytes, offsets) >= keys.hash;
+    if (rows.space(row) !== space) return false;
+    // A stub has every tag that a cut can name, so other tags cost no read of a file.
+    const stub = tuples.scan(row, offsets);
+    const moved = isComplete(stub, offsets.start(0)) && compiled.ofTuple(space, stub, offsets);
+    if (!moved || moved.hash === 0) return Boolean(moved);
+    return compiled.moves(space, moved.slot, tuples.scanWith(row, moved.key, offsets), offsets);
   };
 }
 
@@ -85,15 +87,17 @@ function sliceCounter(): (size: number) => boolean {
   };
 }
 
-/** Copies what does not belong to single tuples. A child with the keys of one tag needs only its space. */
-function* copySettings(parent: SplitParts, child: SplitParts, { keys }: Cut): Generator<void> {
-  const isNeeded = (space: SpaceId): boolean => keys === undefined || keys.space === space;
+/** Copies what does not belong to single tuples. A child with some tags needs only their space. */
+function* copySettings(parent: SplitParts, child: SplitParts, cut: Cut): Generator<void> {
+  const isNeeded = (space: SpaceId): boolean => CompiledCut.of(cut).concerns(space);
   child.level = parent.level;
   child.timestampMs = parent.timestampMs;
   child.tupleCounter = parent.tupleCounter;
   child.dropped.load(parent.dropped.ranges());
-  const defined = keys && parent.definitions.ofTag(keys.space, keys.tags[0] ?? null);
-  for (const item of parent.definitions.items(defined && [defined])) {
+  const moved = flatMap(cut.tags ?? [], ({ space, tags }) =>
+    flatMap(tags, (tag) => parent.definitions.ofTag(space, tag) ?? []),
+  );
+  for (const item of parent.definitions.items(cut.tags?.length ? [...new Set(moved)] : undefined)) {
     child.definitions.load(item);
     if (item.kind === 'definition') yield;
   }
@@ -128,7 +132,7 @@ function* copyTuples(
   const content = new RowContent();
   const moving: Row[] = [];
   const endsSlice = sliceCounter();
-  for (const space of cut.keys === undefined ? tuples.spaces() : [cut.keys.space])
+  for (const space of tuples.spaces().filter((each) => CompiledCut.of(cut).concerns(each)))
     for (let row = tuples.oldest(space); row !== noRow; row = tuples.rows.next(row)) {
       if (endsSlice(tuples.rows.size(row))) yield;
       if (!moves(row)) continue;

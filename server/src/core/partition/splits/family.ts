@@ -1,10 +1,9 @@
 /** What a partition knows about its ancestors and its children. */
 
-import { KeyedTags, keyOf, type Value } from '@tuplet/proto';
-import { flatMap } from '../../../base/collections.ts';
+import { CompiledCut, type HashRange, hashesByPartition, keyOf, type Value } from '@tuplet/proto';
 import type { LogIndex, PartitionId, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { OutboxMessage } from '../../../schema/gen/log.ts';
-import type { KeyCut, Merge, Split } from '../../../schema/gen/map.ts';
+import type { Merge, Split, TagCut } from '../../../schema/gen/map.ts';
 import { rootOf } from '../../cluster/lineage.ts';
 
 /** The part of a family that snapshots contain. */
@@ -97,46 +96,32 @@ export class Family {
     layout = 0,
   }: Pick<OutboxMessage, 'space' | 'layout'>): readonly Split[] {
     return this.children.filter(
-      (split) => split.layout > layout && (split.cut.keys?.space ?? space) === space,
+      (split) => split.layout > layout && CompiledCut.of(split.cut).concerns(space),
     );
-  }
-
-  /** Whether no split between slots has left this slot to another partition. */
-  hasSlot(slot: number): boolean {
-    return this.#hasSlotAfter(slot, this.splits);
-  }
-
-  /** Whether undoing one of its splits returns a slot to this partition. */
-  regainsSlot(slot: number, undone: Split): boolean {
-    const others = this.splits.filter(({ layout }) => layout !== undone.layout);
-    return !this.hasSlot(slot) && this.#hasSlotAfter(slot, others);
-  }
-
-  #hasSlotAfter(slot: number, splits: readonly Split[]): boolean {
-    const first = this.birth?.cut.slot ?? 0;
-    // An ancestor's cut above the first slot had moved these slots before this partition was born.
-    const isUpperBound = ({ parent, cut }: Split): boolean =>
-      cut.keys === undefined && (parent === this.#partition || cut.slot > first);
-    return slot >= first && !splits.some((split) => isUpperBound(split) && slot >= split.cut.slot);
   }
 
   /** G4: the child of the first split between the keys of a tag. Undefined if there is none. */
   limiterOf(space: SpaceId, tag: Value): PartitionId | undefined {
-    const [first] = this.keyCutsOf(space, tag);
-    return first && this.splits.find(({ cut }) => cut.keys === first)?.child;
+    const key = keyOf(tag);
+    return this.splits.find(({ cut }) => CompiledCut.of(cut).ofTag(space, key)?.hash)?.child;
   }
 
-  /** The splits between the keys of a tag. Empty if all its tuples are in one partition. */
-  keyCutsOf(space: SpaceId, tag: Value): readonly KeyCut[] {
-    return flatMap(this.splits, ({ cut: { keys } }) =>
-      keys?.space === space && new KeyedTags(keys).hasTag(keyOf(tag)) ? keys : [],
+  /** The first cut between the keys of a tag. Undefined if all its tuples are in one partition. */
+  keyCutOf(space: SpaceId, tag: Value): Pick<TagCut, 'tags' | 'key'> | undefined {
+    if (this.splits.length === 0) return undefined;
+    const key = keyOf(tag);
+    for (const { cut } of this.splits) {
+      const moved = CompiledCut.of(cut).ofTag(space, key);
+      if (moved?.hash) return moved;
+    }
+    return undefined;
+  }
+
+  /** The hashes of a tag's keys that this partition has, or would have without one of its splits. Undefined if none. */
+  hashesOf(space: SpaceId, slot: number, tag: Value, undone?: Split): HashRange | undefined {
+    const splits = this.splits.filter(({ layout }) => layout !== undone?.layout);
+    return hashesByPartition(splits, this.root, { space, slot, key: keyOf(tag) }).get(
+      this.#partition,
     );
-  }
-
-  /** The hashes of a tag's keys that this partition has: from the first number up to, but without, the second. */
-  hashesOf(space: SpaceId, tag: Value): readonly [number, number] {
-    const cuts = this.keyCutsOf(space, tag);
-    const from = this.birth?.cut.keys?.hash ?? 0;
-    return [from, Math.min(2 ** 32, ...cuts.map(({ hash }) => hash).filter((hash) => hash > from))];
   }
 }

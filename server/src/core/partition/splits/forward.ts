@@ -1,8 +1,8 @@
 /** Passes on the parts of an outbox message that belong to children of its receiver (protocol Y6). */
 
-import { FieldOffsets, KeyedTags, type Template } from '@tuplet/proto';
+import { CompiledCut, FieldOffsets, type Template } from '@tuplet/proto';
 import type { NewTuple, OutboxMessage, WaitMessage, WaitRequest } from '../../../schema/gen/log.ts';
-import type { Cut, KeyCut, Split } from '../../../schema/gen/map.ts';
+import type { Split } from '../../../schema/gen/map.ts';
 import { allNeeds, templateOf } from '../jobs/wait-table.ts';
 import type { SplitParts } from './split-parts.ts';
 
@@ -18,7 +18,10 @@ export function forward(
   const { space, layout } = message;
   let staying = message.tuples;
   for (const { child, cut } of staying.length > 0 ? state.family.unknownChildren(message) : []) {
-    const tuples = movedBy(cut, staying);
+    const compiled = CompiledCut.of(cut);
+    const tuples = new Set(
+      staying.filter(({ slot, bytes }) => compiled.moves(space, slot, bytes, offsets.scan(bytes))),
+    );
     staying = staying.filter((tuple) => !tuples.has(tuple));
     if (tuples.size > 0)
       state.outbox.add(child, { space, tuples: [...tuples], layout, isForwarded: true });
@@ -50,28 +53,16 @@ export function childrenWith(splits: readonly Split[], wait: WaitRequest): reado
   // An earlier split has moved the slots from here on.
   let slotEnd = Number.POSITIVE_INFINITY;
   let templates: readonly Template[] | undefined;
-  return splits.filter(({ cut: { slot, keys } }) => {
-    if (keys !== undefined && keys.space !== space) return false;
+  return splits.filter(({ cut }) => {
+    const compiled = CompiledCut.of(cut);
+    if (!compiled.concerns(space)) return false;
     if (slots.length === 0) return true;
-    if (keys === undefined) {
-      const isMoved = slots.some((each) => each >= slot && each < slotEnd);
-      slotEnd = Math.min(slotEnd, slot);
+    if (compiled.space === undefined) {
+      const isMoved = slots.some((each) => each >= cut.slot && each < slotEnd);
+      slotEnd = Math.min(slotEnd, cut.slot);
       return isMoved;
     }
     templates ??= allNeeds(wait).map(templateOf);
-    return slots.includes(slot) && templates.some((template) => mayMove(keys, template));
+    return templates.some((template) => compiled.mayMoveMatch(template));
   });
-}
-
-function mayMove(keys: KeyCut, { alternatives }: Template): boolean {
-  const tags = new KeyedTags(keys);
-  return alternatives.some((pattern) => (tags.hashPattern(pattern) ?? keys.hash) >= keys.hash);
-}
-
-function movedBy({ slot, keys }: Cut, all: readonly NewTuple[]): Set<NewTuple> {
-  if (keys === undefined) return new Set(all.filter((tuple) => tuple.slot >= slot));
-  const tags = new KeyedTags(keys);
-  const moves = ({ bytes }: NewTuple): boolean =>
-    tags.has(bytes, offsets.scan(bytes)) && tags.hashTuple(bytes, offsets) >= keys.hash;
-  return new Set(all.filter(moves));
 }

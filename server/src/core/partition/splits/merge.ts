@@ -1,4 +1,5 @@
 /** The parent's half of a merge: adds the contents of a child that has closed (protocol M3). */
+import { CompiledCut, keyOf } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { counterOfRevision, type PartitionId, type Sequence } from '../../../base/ids.ts';
 import { outageMsMax } from '../../../base/limits.ts';
@@ -98,11 +99,13 @@ function addDefinitions(
 /** A `define` may have reached only one of the two partitions. */
 function define(state: SplitParts, { space, definition }: SpaceDefinition, cut: Cut): Defined {
   const { definitions } = state;
-  const own = cut.keys && definitions.ofTag(space, definition.tags[0] ?? null);
+  const [tag = null] = definition.tags;
+  const isDivided = CompiledCut.of(cut).ofTag(space, keyOf(tag))?.hash;
+  const own = isDivided ? definitions.ofTag(space, tag) : undefined;
   if (own === undefined) {
     const keys = definition.isUnique ? new UniqueKeys(state, definition) : undefined;
     const defined = definitions.set(space, definition, keys);
-    // After a split between slots, the parent's copy has takes that the child has too.
+    // If the whole tag has moved, the parent's copy has takes that the child has too.
     defined.takes.set(allKeys, []);
     return defined;
   }

@@ -2,6 +2,7 @@
 
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import {
+  CompiledCut,
   doneBytesDefault,
   durationOfMs,
   encodeValue,
@@ -23,8 +24,8 @@ import type { Caller } from '../../access/caller.ts';
 import { callerOf, clientText } from '../authenticate.ts';
 import { receivedBytes } from '../decode.ts';
 import { requestIdOf } from '../decode-fields.ts';
-import { orderOf, tagsOf } from '../definition-codec.ts';
-import { durationMs, RejectedError, reject } from '../rejected.ts';
+import { orderOf } from '../definition-codec.ts';
+import { durationMs, RejectedError } from '../rejected.ts';
 import { failureOf, grpcErrorOf, isRejection } from '../status.ts';
 import { accessMethods } from './access-admin.ts';
 import { type StreamName, type StreamPorts, streamMethods } from './admin-streams.ts';
@@ -201,17 +202,14 @@ const spaceMethods: AdminMethods<
       throw new RejectedError(failure ?? noSpace(name, 'name'));
     const { epoch, lineage } = map;
     const splits = lineage.splits
-      .filter(({ cut }) => (cut.keys?.space ?? record.id) === record.id)
-      .map(({ parent, child, cut: { slot, keys } }) => {
-        const tags = keys?.tags.map((tag) => encodeValue(tag));
-        return {
-          parent,
-          child,
-          slot,
-          tags,
-          key: keys?.key.map(({ text }) => text),
-          hash: keys?.hash,
-        };
+      .filter(({ cut }) => CompiledCut.of(cut).concerns(record.id))
+      .map(({ parent, child, cut: { slot, tags: moved = [] } }) => {
+        const tags = moved.map(({ tags, key, hash }) => ({
+          tags: tags.map((tag) => encodeValue(tag)),
+          key: key.map(({ text }) => text),
+          hash,
+        }));
+        return { parent, child, slot, tags };
       });
     return {
       space: descriptionOf(record),
@@ -255,29 +253,15 @@ function identityOf(id: Uint8Array, request: object): { readonly requestId?: str
 }
 
 function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {
-  const { tagGroups = [], like = '', tupleBytesMax = 0, errorsMax = 0 } = settings ?? {};
-  const groups = tagGroups.map(({ tags }, at) => ({
-    tags: tagsOf(tags, `settings.tag_groups[${at}]`),
-  }));
-  if (groups.some(({ tags }) => tags.length < 2))
-    reject('REQUEST_INVALID', 'settings.tag_groups', 'a group needs at least 2 tags');
-  const allTags = tagGroups.flatMap(({ tags }) => tags);
-  if (allTags.length > 0) tagsOf(allTags, 'settings.tag_groups');
-  if (groups.length > 0 && (like !== '' || settings?.together))
-    reject(
-      'REQUEST_INVALID',
-      'settings.tag_groups',
-      'cannot be combined with `like`, or with `together` for all tags',
-    );
+  const { like = '', tupleBytesMax = 0, errorsMax = 0, spread } = settings ?? {};
   return {
-    ...(groups.length > 0 && { tagGroups: groups }),
     like: like === '' ? undefined : like,
     tupleBytesMax: tupleBytesMax === 0 ? limits.tupleBytesDefault : tupleBytesMax,
     ...(errorsMax === 0 ? {} : { failuresMax: errorsMax === noFailureLimit ? 0 : errorsMax }),
     ...(settings?.quotas
       ? { quotas: withHistoryOf(undefined, quotasOf(settings.quotas, 'settings.quotas')) }
       : {}),
-    ...(settings?.together ? { together: true } : {}),
+    ...(typeof spread === 'boolean' && { isSpread: spread }),
   };
 }
 
@@ -298,14 +282,11 @@ function descriptionOf(record: SpaceRecord): contract.SpaceDescriptionInit {
     name,
     id,
     settings: {
-      tagGroups: settings.tagGroups?.map(({ tags }) => ({
-        tags: tags.map((tag) => encodeValue(tag)),
-      })),
       like: settings.like ?? '',
       tupleBytesMax: settings.tupleBytesMax,
       errorsMax: failuresMaxOf(settings) || noFailureLimit,
       quotas: settings.quotas === undefined ? null : quotasMessage(settings.quotas),
-      together: settings.together,
+      spread: settings.isSpread === true,
     },
     routingName,
     createdAt: timestampOfMs(createdAtMs),

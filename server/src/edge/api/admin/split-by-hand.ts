@@ -1,6 +1,6 @@
 /** Splits a partition because an operator wants it. */
 
-import { decodeValue, groupsText, KeyedTags, keyOf, type Value } from '@tuplet/proto';
+import { decodeValue, groupsText, type Value } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import type { Cancel } from '../../../base/environment.ts';
 import type { NodeId, PartitionId } from '../../../base/ids.ts';
@@ -125,17 +125,8 @@ function chosen(
 
 /** The partition with the widest range of the tag's hashes. */
 function withMostKeys(space: RoutedSpace, tag: Value): PartitionId {
-  let widest = { partition: space.partitionsOfTag(tag)[0] as PartitionId, width: 0 };
-  const starts = space.lineage.splits.flatMap(({ child, cut: { keys } }) =>
-    keys?.space === space.id && new KeyedTags(keys).hasTag(keyOf(tag))
-      ? { partition: child, hash: keys.hash }
-      : [],
-  );
-  starts.push({ partition: widest.partition, hash: 0 });
-  starts.sort((one, other) => one.hash - other.hash);
-  for (const [at, { partition, hash }] of starts.entries()) {
-    const width = (starts[at + 1]?.hash ?? 2 ** 32) - hash;
-    if (width > widest.width) widest = { partition, width };
-  }
-  return widest.partition;
+  const [widest] = space
+    .partsOfTag(tag)
+    .toSorted((one, other) => other.to - other.from - (one.to - one.from));
+  return widest?.partition as PartitionId;
 }

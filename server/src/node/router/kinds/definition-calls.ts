@@ -1,9 +1,11 @@
 /** Sets and lists definitions, and reads by unique keys. */
+
 import { errorRow, identityOfValue, limits, valueText } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { CallId, PartitionId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
+import { notMerged } from '../../../core/partition-leader/grid/define-calls.ts';
 import type {
   DefinitionCall,
   FromLeader,
@@ -89,13 +91,16 @@ export function defineCall(
   { definition, canChange }: DefineRequest,
 ): Call | Failure {
   const [first = null, ...others] = definition.tags;
-  const apart = others.find((tag) => !space.areTogether(first, tag));
-  if (apart !== undefined) {
-    const tags = definition.tags.map(valueText).join(', ');
-    const message = `tags that share a definition must be together, but ${valueText(first)} and ${valueText(apart)} are not; create the space with { together: [[${tags}]] }`;
+  const partitions = space.partitionsOfTag(first);
+  const apart = others.find((tag) => space.partitionsOfTag(tag).join() !== partitions.join());
+  if (others.length > 0 && space.record.settings.isSpread) {
+    const message = `tags cannot share a definition in a space that is spread, as on a test server; create the space with { spread: false }`;
     return invalid('DEFINITION_INVALID', 'definition.tags', message);
   }
-  const partitions = space.partitionsOfTag(first);
+  if (apart !== undefined) {
+    const message = `a split has separated the tags ${valueText(first)} and ${valueText(apart)}, and they cannot share a definition ${notMerged}; retry when they are smaller, or use new tags`;
+    return invalid('DEFINITION_INVALID', 'definition.tags', message);
+  }
   return new DefinitionsCall(ports, number, partitions, { space: space.id, definition, canChange });
 }
 

@@ -19,13 +19,14 @@ export function* define({ record }: RoutedSpace, request: DefineRequest, spreads
   const { definition } = request;
   // By name, because the map can change between two steps.
   const space = { name: record.name };
+  const layout = definition.tags.length > 1 ? 'unmoved' : 'whole';
   const step = { ...request, space, isStep: true };
   let answer = yield* perform(step);
   // An error can repeat the caller's tags, so any caller can make it look like one that needs a merge.
   if (!request.canChange && needsMerge(answer)) return answer;
   for (let merges = 0; needsMerge(answer) && merges < mergesMax; merges += 1) {
     for (const tag of definition.tags) {
-      const merged = yield* perform({ kind: 'arrange', space, tag, layout: 'whole' });
+      const merged = yield* perform({ kind: 'arrange', space, tag, layout });
       // Clients retry while the partitions are only busy.
       if (isFailure(merged)) return errorRow(merged.reason).retryable ? merged : answer;
     }
@@ -35,7 +36,7 @@ export function* define({ record }: RoutedSpace, request: DefineRequest, spreads
   // A split restarts the step, which then forgets that some partitions already have the definition.
   if (isFailure(answer) && errorRow(answer.reason).retryable) return partlyDone(answer);
   const [tag = null] = definition.tags;
-  if (spreads && !isFailure(answer) && definition.key.length > 0)
+  if (spreads && record.settings.isSpread && !isFailure(answer) && definition.key.length > 0)
     yield* perform({ kind: 'arrange', space, tag, layout: 'spread' });
   return answer;
 }

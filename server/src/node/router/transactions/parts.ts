@@ -176,7 +176,8 @@ function placeGuard(
   // Copy the template, because the partition may decide later.
   const target = space.target(template.slice(), `${path}.template`);
   if (isFailure(target)) return target;
-  if (target.slot === undefined)
+  // The leader checks the rest, so that the outcome does not depend on the layout.
+  if (target.partitions.length > 1)
     return merge(describeRejection(rejected('open-key')), { field: `${path}.template` });
   const partition = present(target.partitions[0], 'a pinned template must have a partition');
   return { partition, template: target.template };

@@ -396,7 +396,7 @@ export class Queues implements RowObserver {
     const queue = new Queue(defined, this.#context.nextSerial(), this.#host);
     const { total, tags } = defined.definition;
     const { family } = this.#context.state;
-    if (isLimit(total) && family.keyCutsOf(defined.space, tags[0] ?? null).length > 0) {
+    if (isLimit(total) && family.keyCutOf(defined.space, tags[0] ?? null) !== undefined) {
       queue.share = noShare;
       this.shared.add(queue);
     }
