@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import type { Client, Result } from 'pg';
 import type { Network } from './cluster/network.ts';
 import { eventually, freePorts, Processes } from './cluster/processes.ts';
+import { endedChildrenCpuUs, processCpuUs } from './process-cpu.ts';
 
 /** Where Debian installs PostgreSQL, in a folder for each version. */
 const versions = '/usr/lib/postgresql';
@@ -17,7 +18,17 @@ export interface Postgres {
   readonly durable: string;
   /** Connects to the primary. */
   open(): Promise<Client>;
+  /** The CPU time of all servers so far. */
+  cpuUs(): Promise<number>;
   close(): Promise<void>;
+}
+
+interface PostgresOptions {
+  readonly nodes: number;
+  readonly network: Network;
+  readonly setUp: string;
+  /** How many connections the caller will open. Needed only above PostgreSQL's default limit of 100. */
+  readonly connections?: number;
 }
 
 /**
@@ -26,7 +37,7 @@ export interface Postgres {
  */
 export async function startPostgres(
   folder: string,
-  { nodes, network, setUp }: { nodes: number; network: Network; setUp: string },
+  { nodes, network, setUp, connections = 0 }: PostgresOptions,
 ): Promise<Postgres | undefined> {
   const version = existsSync(versions) ? readdirSync(versions).sort().at(-1) : undefined;
   if (version === undefined) return undefined;
@@ -53,8 +64,8 @@ export async function startPostgres(
       else runNow(join(programs, 'pg_basebackup'), ['-D', data, '-R', '-c', 'fast', ...source]);
       const sync = at === 0 && nodes > 1 ? ['-c', 'synchronous_standby_names=ANY 1 (*)'] : [];
       const place = ['-D', data, '-h', '127.0.0.1', '-p', `${own}`, '-k', ''];
-      const server = { path: join(programs, 'postgres'), args: [...place, ...sync], ...user };
-      started.push(new Processes([server]));
+      const args = [...place, ...sync, '-N', `${Math.max(100, connections)}`];
+      started.push(new Processes([{ path: join(programs, 'postgres'), args, ...user }]));
       if (at === 0) await (await eventually(open)).end();
     }
     const first = await open();
@@ -64,7 +75,14 @@ export async function startPostgres(
     await close();
     throw error;
   }
-  return { durable: nodes === 1 ? 'on disk' : 'on the disks of two servers', open, close };
+  // A process of autovacuum can end while it is measured, so this can need another attempt.
+  const cpuUs = () => eventually(async () => totalCpuUs(started));
+  return { durable: nodes === 1 ? 'on disk' : 'on the disks of two servers', open, cpuUs, close };
+}
+
+function totalCpuUs(servers: readonly Processes[]): number {
+  const pids = servers.flatMap((server) => server.pids().flat());
+  return pids.reduce((sum, pid) => sum + processCpuUs(pid) + endedChildrenCpuUs(pid), 0);
 }
 
 /** Runs statements, and returns the rows of the last one. */
