@@ -15,6 +15,7 @@ import { sale } from './sale/comparison.ts';
 import { type SaleLoad, saleLoads } from './sale/loads.ts';
 import { scale } from './scale.ts';
 import { type ScaleLoad, scaleLoads } from './scale-loads.ts';
+import { tpcc } from './tpcc/comparison.ts';
 
 interface Options {
   readonly rounds: number;
@@ -30,6 +31,9 @@ interface Options {
   readonly delayMs: number;
   readonly items: number;
   readonly together: boolean;
+  readonly warehouses: number;
+  readonly scale: number;
+  readonly terminals?: number;
   readonly memoryMb: number;
   readonly content: ContentKind;
   readonly loads: ScaleLoad[];
@@ -62,6 +66,17 @@ const workloads = {
         nodeCounts: nodes === undefined ? [1, 3] : [nodes],
         waitingOrders: jobs,
         deliveries: times,
+      }),
+  },
+  tpcc: {
+    about: 'the transactions of TPC-C without keying and think times, compared with PostgreSQL',
+    run: (folder, { peers, nodes, terminals, warmUp, ...options }) =>
+      tpcc(folder, {
+        ...options,
+        withPostgres: peers,
+        nodeCounts: nodes === undefined ? [1, 3] : [nodes],
+        terminals: terminals ?? 10 * options.warehouses,
+        warmUpSeconds: warmUp,
       }),
   },
   footprint: {
@@ -100,6 +115,7 @@ Examples:
   $ npm run bench -- --json all.json --chart all.svg   # the overview; 12 minutes
   $ npm run bench -- sale --rounds 3                   # fails if the books are wrong
   $ npm run bench -- sale --sales sold-out --jobs 300 --nodes 1
+  $ npm run bench -- tpcc --rounds 3 --seconds 10      # fails if the books are wrong
   $ npm run bench -- backlog --content random          # needs 10 GB of disk
   $ npm run bench -- failover --times 50
   $ npm run bench -- scale --loads jobs`;
@@ -112,12 +128,12 @@ const program = new Command('bench')
       .default('overview'),
   )
   .option('-r, --rounds <count>', 'number of rounds; each runs all systems in turn', positive, 5)
-  .option('-s, --seconds <count>', 'in overview and sale: seconds per cell and round', positive, 2)
+  .option('-s, --seconds <count>', 'in overview, sale and tpcc: seconds per turn', positive, 2)
   .option('--folder <path>', 'folder for data; its disk affects the results', tmpdir())
-  .option('--no-peers', 'in sale and backlog: measure only Tuplet')
+  .option('--no-peers', 'in sale, tpcc and backlog: measure only Tuplet')
   .option(
     '--nodes <count>',
-    'number of nodes in backlog (default: 1), failover (3) and sale (1 and 3)',
+    'number of nodes in backlog (default: 1), failover (3), sale and tpcc (1 and 3)',
     positive,
   )
   .option(
@@ -133,6 +149,13 @@ const program = new Command('bench')
   .option('--delay-ms <ms>', 'in sale: delay of all links, each way', positive, 10)
   .option('--items <count>', 'in sale: number of busy items', positive, 1)
   .option('--no-together', 'in sale: let the tags be in different partitions')
+  .option('--warehouses <count>', 'in tpcc: number of warehouses', positive, 2)
+  .option('--scale <share>', 'in tpcc: share of the items, customers and orders', positive, 0.1)
+  .option(
+    '--terminals <count>',
+    'in tpcc: number of terminals (default: 10 per warehouse)',
+    positive,
+  )
   .option('--records <count>', 'in footprint: number of records', positive, 1_000_000)
   .option('--memory-mb <count>', 'in backlog: memory of each node', positive, 400)
   .addOption(
@@ -157,7 +180,7 @@ const program = new Command('bench')
   .option('--answer-ms <ms>', 'in scale: average time of a call', positive, 600)
   .option('--cpu <percent>', 'in scale: share of a core for each node', positive, 12)
   .option('--settle <seconds>', 'in scale: time from adding nodes to the measurement', positive, 60)
-  .option('--warm-up <seconds>', 'in scale: time to compile the code', positive, 60)
+  .option('--warm-up <seconds>', 'in scale and tpcc: time to compile the code', positive, 60)
   .option('--json <file>', 'also write all results to this file')
   .option('--chart <file>', 'in overview: draw the results in this SVG file')
   .addHelpText('after', help)
