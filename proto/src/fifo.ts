@@ -12,10 +12,15 @@ export class Fifo<T> {
     this.#items.push(item);
   }
 
-  /** Adds items at the front, in order. This moves all other items. */
+  /** Adds items at the front, in order. Unless as many were just removed, this moves all other items. */
   pushFront(items: readonly T[]): void {
-    this.#items = [...items, ...this.items()];
-    this.#head = 0;
+    if (items.length <= this.#head) {
+      this.#head -= items.length;
+      for (const [at, item] of items.entries()) this.#items[this.#head + at] = item;
+    } else {
+      this.#items = [...items, ...this.items()];
+      this.#head = 0;
+    }
   }
 
   /** Removes all items for which `isKept` returns false. */

@@ -51,7 +51,7 @@ export class Call<Result, Name extends CallName = CallName> extends Operation<Na
   override succeed(): void {
     this.#unlisten?.();
     // The result needs two microtasks to pass `SpaceCalls.run`, so this is set just before the program continues.
-    if (this.stage === 'unconfirmed') void resolved.then().then(() => this.#delivered());
+    if (this.effect === 'takes') void resolved.then().then(() => this.#delivered());
     this.#resolve?.(this.#result as Result);
   }
 

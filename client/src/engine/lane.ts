@@ -4,6 +4,7 @@ import { TupletError } from '../error.ts';
 import { backOffMs } from './back-off.ts';
 import type { Operation } from './operation.ts';
 import { Session, SessionCall, type SessionHost } from './session.ts';
+import { isSingle, type Members, share } from './shared-call.ts';
 
 /**
  * Maximum number of open operations in a lane, and of sequence numbers that a session can use above its
@@ -19,6 +20,7 @@ const sessionlessMax = 16;
 
 /** Functions of the engine that a lane uses. */
 export interface LaneHost extends SessionHost {
+  readonly members: Members;
   /** The lease and the name of new sessions. */
   readonly leaseMs: number;
   readonly name: string;
@@ -93,7 +95,7 @@ export class OperationLane {
   next(): Operation | undefined {
     const due = firstIn(this.#due, 'due');
     if (due !== undefined || this.#open >= openPerLaneMax) return due;
-    const operation = firstIn(this.#queued, 'queued');
+    const operation = this.#firstQueued();
     if (operation === undefined || !this.#identify(operation)) return undefined;
     this.#queued.shift();
     this.#countQueued(operation, -1);
@@ -102,6 +104,29 @@ export class OperationLane {
     operation.stage = 'due';
     this.#due.push(operation);
     return operation;
+  }
+
+  /** K2: if the only operation that waits to be sent is a take, it can carry the receipt of the last one. */
+  offerCarrier(): void {
+    const operation = this.#host.queued.count === 1 && firstIn(this.#queued, 'queued');
+    if (operation && operation.effect === 'takes') this.#session?.entrustReceipt(operation);
+  }
+
+  /** First lets the single writes and takes at the front of the queue share calls. */
+  #firstQueued(): Operation | undefined {
+    const singles: Operation[] = [];
+    let first = firstIn(this.#queued, 'queued');
+    while (first?.mayShare && isSingle(first)) {
+      first.mayShare = false;
+      singles.push(first);
+      this.#queued.shift();
+      first = firstIn(this.#queued, 'queued');
+    }
+    if (singles.length === 0) return first;
+    const calls = singles.length === 1 ? singles : share(singles, this.#host.members);
+    for (const call of calls) if (call.lane === undefined) this.add(call);
+    this.enqueueFirst(calls);
+    return calls[0];
   }
 
   #countQueued({ requestBytes, space }: Operation, by: 1 | -1): void {

@@ -14,6 +14,7 @@ import type { Cancel } from './environment.ts';
 import type { OperationLane } from './lane.ts';
 import type { Link } from './link.ts';
 import type { Session } from './session.ts';
+import type { SharedCall } from './shared-call.ts';
 
 /** The request and the response of each call, by its name in the contract. */
 export type Requests = { [Each in CallRequestInit as Each['kind']]: Each['value'] };
@@ -101,13 +102,23 @@ export interface OperationInput<Name extends CallName = CallName> {
 
 /**
  * `refreshing`: its space is being looked up. `queued`: waits for room in its lane, or for a session.
- * `due`: waits for a link. `sent`: waits for the answer. `paused`: waits until `retryAtMs`.
+ * `shared`: waits for its shared call. `due`: waits for a link. `sent`: waits for the answer. `paused`: waits until `retryAtMs`.
  * `unconfirmed`: the program has the tuples, but the server has not confirmed their receipts.
  */
-type Stage = 'refreshing' | 'queued' | 'due' | 'sent' | 'paused' | 'unconfirmed' | 'ended';
+type Stage =
+  | 'refreshing'
+  | 'queued'
+  | 'shared'
+  | 'due'
+  | 'sent'
+  | 'paused'
+  | 'unconfirmed'
+  | 'ended';
 
 /** These fields have the same names in all requests. A codec ignores those that its request lacks. */
-type Envelope = { -readonly [Name in 'space' | 'operation' | 'wait']?: TakeRequestInit[Name] };
+type Envelope = {
+  -readonly [Name in 'space' | 'operation' | 'wait' | 'receipt']?: TakeRequestInit[Name];
+};
 /** Maximum size of these fields, in bytes. */
 export const envelopeBytesMax = 256;
 
@@ -128,6 +139,10 @@ export abstract class Operation<Name extends CallName = CallName> {
   number = 0;
   /** Whether it counts towards the limit of its lane. A change then has its identity. */
   isOpen = false;
+  /** An operation gets only one chance to share a call. */
+  mayShare = true;
+  /** Set in the stage `shared`. */
+  sharedCall: SharedCall | undefined;
   session: Session | undefined;
   /** Invariant: never used for another operation of the session. */
   sequence = 0;
@@ -197,6 +212,11 @@ export abstract class Operation<Name extends CallName = CallName> {
     return !this.actedBefore && !this.mayAct;
   }
 
+  /** The tuples of `unreceived` that the program has. */
+  get deliveredIds(): readonly number[] {
+    return this.isDelivered ? this.unreceived : [];
+  }
+
   /** Whether it writes tuples, and has no trace yet. */
   get needsTrace(): boolean {
     const { kind, value } = this.request;
@@ -223,6 +243,7 @@ export abstract class Operation<Name extends CallName = CallName> {
     const { name, id: spaceId, mapEpoch } = this.space?.reference ?? {};
     envelope.space = name;
     envelope.operation = this.#identity();
+    envelope.receipt = this.session?.receiptCarriedBy(this);
     // Without this field, the wait has no limit.
     envelope.wait = waitMs < durationMsMax ? durationOfMs(Math.ceil(waitMs)) : undefined;
     return { callId: this.callId, spaceId, mapEpoch, request: this.request };

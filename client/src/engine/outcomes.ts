@@ -10,6 +10,7 @@ import type { EngineEnvironment } from './environment.ts';
 import type { Operation } from './operation.ts';
 import { answerUnreadable, closedWhileWaiting, sessionExpired, timedOut } from './reasons.ts';
 import { isSessionOver } from './session.ts';
+import { type Members, SharedCall } from './shared-call.ts';
 import { errorOf } from './status.ts';
 
 /** Even an idle client tells the partitions to drop results of this many bytes (thresholds.md). */
@@ -36,7 +37,7 @@ interface OutcomesHost extends EngineEnvironment {
   wake(): void;
 }
 
-export class Outcomes {
+export class Outcomes implements Members {
   readonly #host: OutcomesHost;
 
   constructor(host: OutcomesHost) {
@@ -120,12 +121,49 @@ export class Outcomes {
       operation.stage = 'unconfirmed';
       operation.unreceived = found.map(({ tupleId }) => tupleId);
       operation.cancelTimer?.();
-      session?.handedOut(operation, this.#host.clock.nowMs());
+      session?.handedOut(
+        operation,
+        this.#host.clock.nowMs(),
+        isTake && response.value.confirmsReceipt,
+      );
     } else {
       if (session && !isTake && messageBytes >= largeResultBytes) session.hasLargeResult = true;
       this.end(operation);
     }
     operation.succeed();
+  }
+
+  // Members of shared calls
+
+  succeed(member: Operation): void {
+    if (member.stage === 'ended') return;
+    this.end(member);
+    member.succeed();
+  }
+
+  release(member: Operation): void {
+    if (member.stage === 'ended') return;
+    member.sharedCall = undefined;
+    member.partition = undefined;
+    if (member.cancelError === undefined) member.lane?.enqueue(member);
+    else this.giveUp(member, member.cancelError);
+  }
+
+  /** The other members continue alone, unless a write may already have had an effect. */
+  #cancelMember(
+    member: Operation,
+    call: SharedCall,
+    toError: (definite: boolean) => TupletError,
+  ): void {
+    if (member.effect === 'takes' || call.isUndone) {
+      member.cancelError = toError(true);
+      member.cancelTimer?.();
+      member.deadlineMs = Number.POSITIVE_INFINITY;
+      this.cancel(call, toError);
+    } else {
+      this.fail(member, toError(false));
+      if (!call.continuesWithoutOne()) this.cancel(call, toError);
+    }
   }
 
   // Errors
@@ -137,8 +175,12 @@ export class Outcomes {
     // The take has got a tuple, but the answer was lost, and the claim has timed out since then.
     const isClosedTake = effect === 'takes' && reason === 'CLOSED_OPERATION';
     // With TUPLE_BUSY, the server has already waited.
-    const isRetryable = isClosedTake || (error.retryable && reason !== 'TUPLE_BUSY');
+    const mayPass = isClosedTake || (error.retryable && reason !== 'TUPLE_BUSY');
     operation.mayHaveActed ||= !error.definite || isClosedTake;
+    // There may be room for some members of a shared call, so each one retries alone.
+    const dissolves =
+      operation instanceof SharedCall && !operation.mayAct && reason !== 'STALE_MAP';
+    const isRetryable = mayPass && !dissolves;
     operation.lastError = error;
     this.#forgetOldFailures(operation);
     const { mapEpoch = 0 } = operation.space?.reference ?? {};
@@ -217,8 +259,12 @@ export class Outcomes {
    * "cancelled" or the tuple.
    */
   cancel(operation: Operation, toError: (definite: boolean) => TupletError): void {
-    const { stage, effect, link, session, waitMs } = operation;
+    const { stage, effect, link, session, waitMs, sharedCall } = operation;
     if (stage === 'ended' || stage === 'unconfirmed' || operation.cancelError !== undefined) return;
+    if (sharedCall !== undefined) {
+      this.#cancelMember(operation, sharedCall, toError);
+      return;
+    }
     if (waitMs > 0 || effect === 'takes' || effect === 'reads') link?.endCall(operation);
     if (effect !== 'takes' || stage !== 'sent' || session === undefined) {
       this.fail(operation, toError(operation.isUndone));
@@ -231,7 +277,8 @@ export class Outcomes {
   }
 
   #timeOut(operation: Operation): void {
-    const { timeoutMs, cancelError, lastError = operation.lane?.opening?.lastError } = operation;
+    const { timeoutMs, cancelError, lane, sharedCall } = operation;
+    const { lastError = lane?.opening?.lastError } = sharedCall ?? operation;
     const unknown =
       'cancelled, but the server did not confirm in time whether a tuple was taken; if so, it returns to the space';
     if (cancelError === undefined)

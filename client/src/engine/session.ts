@@ -100,6 +100,8 @@ export class Session {
   /** Takes that have claimed tuples, and when to acknowledge them. */
   readonly #unsentClaims: Operation[] = [];
   #claimsAtMs = Number.POSITIVE_INFINITY;
+  /** A receipt that travels with the next take. At `untilMs`, it is sent in an Acknowledge, too. */
+  #carried: { carrier: Operation; receipt: Receipt; untilMs: number } | undefined;
   /** What the servers have not confirmed in time. */
   #repeat: (Acknowledgement & { atMs: number; timeoutMs: number }) | undefined;
   /** Number of Acknowledges that have failed in a row. */
@@ -119,6 +121,7 @@ export class Session {
   /** Starts the calls that are due. Returns when to call it next. */
   flush(nowMs: number): number {
     if (this.#keepAtMs <= nowMs) this.#keep(nowMs);
+    if (this.#carried !== undefined && this.#carried.untilMs <= nowMs) this.#reclaimReceipt();
     if (this.#claimsAtMs <= nowMs) {
       this.#unsentTakes.push(...this.#unsentClaims.splice(0));
       this.#claimsAtMs = Number.POSITIVE_INFINITY;
@@ -130,7 +133,8 @@ export class Session {
     }
     if (this.#operations.size + this.claims.size === 0) this.#closeIfUnused();
     const lapsesAtMs = this.state === 'lapsed' ? Number.POSITIVE_INFINITY : this.expiresAtMs;
-    return Math.min(this.#keepAtMs, this.#claimsAtMs, this.#repeat?.atMs ?? Infinity, lapsesAtMs);
+    const repeatAtMs = Math.min(this.#repeat?.atMs ?? Infinity, this.#carried?.untilMs ?? Infinity);
+    return Math.min(this.#keepAtMs, this.#claimsAtMs, repeatAtMs, lapsesAtMs);
   }
 
   // The lease
@@ -196,6 +200,7 @@ export class Session {
   leave(operation: Operation, returned?: () => void): void {
     const { sequence, space, request } = operation;
     this.#operations.delete(sequence);
+    if (this.#carried?.carrier === operation) this.#reclaimReceipt();
     if (operation.effect === 'takes' && operation.mayAct) {
       this.#returning.set(sequence, returned);
       this.#unsentReturns.push({ sequence, partition: space?.partitionOf(request) ?? 0 });
@@ -217,7 +222,12 @@ export class Session {
   // Receipts
 
   /** K2: the program has got the tuples of a take. It stays open until their receipts are confirmed. */
-  handedOut(take: Operation, nowMs: number): void {
+  handedOut(take: Operation, nowMs: number, confirmsReceipt: boolean): void {
+    const carried = this.receiptCarriedBy(take);
+    if (carried !== undefined) {
+      if (confirmsReceipt) this.#confirm({ received: [carried], returned: [] });
+      this.#reclaimReceipt();
+    }
     if (take.claims && this.state === 'open') {
       this.#unsentClaims.push(take);
       this.#claimsAtMs = Math.min(this.#claimsAtMs, nowMs + claimReceiptMs);
@@ -226,6 +236,32 @@ export class Session {
       this.#unsentTakes.push(take);
       this.#host.wake(this.state === 'open' ? nowMs + receiptWaitMs : undefined);
     }
+  }
+
+  /** Lets a take that is about to be sent carry the receipt that is due, if there is only one, and for the same partition. */
+  entrustReceipt(carrier: Operation): void {
+    const [take] = this.#unsentTakes;
+    const [tupleId] = take?.unreceived ?? [];
+    if (take === undefined || tupleId === undefined || this.#carried !== undefined) return;
+    if (this.state !== 'open' || this.#unsentTakes.length + take.unreceived.length > 2) return;
+    carrier.partition ??= carrier.space?.partitionOf(carrier.request) ?? 0;
+    if (carrier.partition !== partitionOfId(tupleId)) return;
+    this.#unsentTakes.length = 0;
+    const untilMs = this.#host.clock.nowMs() + repeatMs;
+    this.#carried = { carrier, receipt: { sequence: take.sequence, tupleId }, untilMs };
+  }
+
+  receiptCarriedBy(take: Operation): Receipt | undefined {
+    return this.#carried?.carrier === take ? this.#carried.receipt : undefined;
+  }
+
+  /** The take has ended or is slow. Unless it has confirmed its receipt, the next flush sends that. */
+  #reclaimReceipt(): void {
+    const take = this.#carried && this.#operations.get(this.#carried.receipt.sequence);
+    this.#carried = undefined;
+    if (take === undefined) return;
+    this.#unsentTakes.push(take);
+    this.#host.wake();
   }
 
   /** The server has confirmed the receipt of a tuple, or the end of its claim. */
@@ -241,8 +277,10 @@ export class Session {
     const { id: sessionId, lowWatermark } = this;
     const owed = this.#operations
       .values()
-      .filter(({ isDelivered, claims }) => isDelivered && !claims)
-      .flatMap(({ sequence, unreceived }) => unreceived.map((tupleId) => ({ sequence, tupleId })));
+      .filter(({ claims }) => !claims)
+      .flatMap(({ sequence, deliveredIds }) =>
+        deliveredIds.map((tupleId) => ({ sequence, tupleId })),
+      );
     return Array.from(
       batches(owed, () => 0),
       (receipts) => ({ sessionId, lowWatermark, receipts, returned: [], canWait: false }),

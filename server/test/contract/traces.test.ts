@@ -55,6 +55,13 @@ test('a tuple keeps its trace in all states, and does not look like a job [5.30]
   t.is(metaOf(await space.take(job))?.trace, undefined);
 });
 
+test('concurrent writes keep their own traces [5.30]', async (t) => {
+  const { space } = await traced(t);
+  await Promise.all([1, 2, 3].map((id) => space.write(['job', id])));
+  const traceIds = (await space.readMany(job)).map(traceIdOf);
+  t.is(new Set(traceIds.filter((id) => id !== undefined)).size, 3);
+});
+
 test('a server rejects a trace that is not in the format of W3C, or too long [5.30]', async (t) => {
   const { bare, space } = await startHouse(t);
   const parents = [

@@ -45,6 +45,17 @@ test.serial('a taken tuple stays gone, however its program ends [4.18]', async (
   }
 });
 
+test.serial(
+  'an exit after the first of several takes loses none of the other tuples',
+  async (t) => {
+    const { url, space } = await serve(t);
+    await space.writeMany([1, 2, 3].map((id) => ['voucher', id]));
+    const program = `for (const _ of [1, 2, 3]) space.take(['voucher', t.int]).then(() => process.exit());`;
+    t.like(await new Program(t, url, program).ended, { code: 0 });
+    t.is(await space.count(vouchers, all), 2);
+  },
+);
+
 test.serial('one listener sends the receipts of all clients, more than fit a call', async (t) => {
   const { url, space } = await serve(t);
   for (const _ of [1, 2, 3]) await space.writeMany(Array(1_000).fill(['voucher', 1]));

@@ -452,6 +452,7 @@ test('K2: if an answer confirms only some receipts, only the others are resent',
     return reply(call.callId, call.replyField, new Uint8Array());
   };
   world.run(asking('take', 'a'));
+  world.clock.advance(10);
   world.run(asking('take', 'a'));
   world.clock.advance(10);
   t.is(world.server.received.length, 1);

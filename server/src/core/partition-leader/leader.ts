@@ -25,6 +25,7 @@ import type {
   PlanSplit,
   Read,
   SplitPlanned,
+  Take,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
 import type { Command } from '../../schema/gen/log.ts';
@@ -552,7 +553,7 @@ export class Leader implements RowObserver {
   #dispatch(from: RouterId, message: ToLeader): void {
     switch (message.kind) {
       case 'take':
-        this.#takes.take(from, message);
+        this.#take(from, message);
         return;
       case 'mutate':
         this.#mutations.begin({ from, message });
@@ -642,6 +643,23 @@ export class Leader implements RowObserver {
     else if (message.kind === 'read') this.#reads.read(from, message);
     else if (message.kind === 'count') this.#reads.tally(from, message);
     else this.#reads.get(from, message);
+  }
+
+  /** K2: a take can carry the receipt of an earlier one. */
+  #take(from: RouterId, message: Take): void {
+    const { call, operation, receipt } = message;
+    const { session, lowWatermark } = operation;
+    if (receipt !== undefined)
+      this.#acknowledge(from, {
+        kind: 'acknowledge',
+        call,
+        session,
+        lowWatermark,
+        receipts: [receipt],
+        returned: [],
+        canWait: true,
+      });
+    this.#takes.take(from, message);
   }
 
   /** E3. Logs an entry even if it finds nothing to do. If this leader was replaced, its own state may be outdated. */

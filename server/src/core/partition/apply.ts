@@ -1,8 +1,8 @@
 /**
  * Applies each kind of log entry to the state (protocol E1 to E5). Every replica makes every check
  * here (L3). The leader's earlier checks only save work. Checks come first, so an entry takes
- * effect completely or not at all. There is one exception: every entry of a session raises its
- * low watermark.
+ * effect completely or not at all. There is one exception: every entry of a session applies the
+ * receipts that it carries, and raises the session's low watermark.
  */
 
 import { assert, InvariantError, present, unreachable } from '../../base/assert.ts';
@@ -19,6 +19,7 @@ import type {
   OpenSessionCommand,
   Operation,
   ReaderCommand,
+  Receipt,
   ReceiptCommand,
   RenewCommand,
   SessionOperation,
@@ -259,7 +260,8 @@ function lockedBy(
 
 /** E1 `ACCEPT`, E1 `HAND`: hands over all tuples or none. */
 function applyHand(state: PartitionParts, command: HandCommand): Outcome {
-  const { operation } = command;
+  const { operation, receipt } = command;
+  if (receipt !== undefined) receive(state, operation.session, receipt);
   const early = begin(state, operation);
   if (early !== undefined) return early;
   assert(command.tuples.length > 0, 'a hand-over must name a tuple');
@@ -283,18 +285,18 @@ function applyHand(state: PartitionParts, command: HandCommand): Outcome {
  * confirms a tuple and also closes its operation would return the tuple to the space.
  */
 function applyReceipt(state: PartitionParts, command: ReceiptCommand): Outcome {
-  const { tuples, sessions } = state;
-  for (const { sequence, tuple } of command.receipts) {
-    const row = tuples.rowOf(tuple);
-    if (row === noRow) continue;
-    const bytes = handedBytes(tuples.rows.size(row));
-    if (!sessions.receive(command.session, sequence, row, bytes)) continue;
-    confirmTake(state, row);
-  }
+  for (const receipt of command.receipts) receive(state, command.session, receipt);
   for (const sequence of command.returned)
-    returnUnreceived(state, sessions.recall(command.session, sequence));
+    returnUnreceived(state, state.sessions.recall(command.session, sequence));
   raiseLowWatermark(state, command.session, command.lowWatermark);
   return { kind: 'received' };
+}
+
+function receive(state: PartitionParts, session: SessionId, { sequence, tuple }: Receipt): void {
+  const row = state.tuples.rowOf(tuple);
+  if (row === noRow) return;
+  const bytes = handedBytes(state.tuples.rows.size(row));
+  if (state.sessions.receive(session, sequence, row, bytes)) confirmTake(state, row);
 }
 
 function applyCancel(state: PartitionParts, command: CancelCommand): Outcome {

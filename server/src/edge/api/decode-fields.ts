@@ -82,6 +82,16 @@ export function tupleOf(
   return { bytes: required(bytes, `${path}tuple`), leaseMs, delayMs: delayMs || undefined, trace };
 }
 
+/** `trace` applies unless the tuple has its own. */
+export function decodeNewTuple(
+  message: contract.NewTuple,
+  path: string,
+  trace: string | undefined,
+): RequestedTuple {
+  const { tuple, lease, delay } = message;
+  return tupleOf(tuple, lease, delay, path, traceOf(message.trace, path) ?? trace);
+}
+
 /** Converts a trace to the form in which it is stored: see NewTuple. */
 export function traceOf(trace: contract.TraceContext | null, path: string): string | undefined {
   if (trace === null) return undefined;

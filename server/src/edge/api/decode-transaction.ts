@@ -23,6 +23,7 @@ import {
 import {
   cancelReasonOf,
   claimKeyOf,
+  decodeNewTuple,
   positive,
   required,
   stepOf,
@@ -131,10 +132,8 @@ function changeOf(
     );
   const at = `${path}.${change.kind === 'saveStep' ? 'save_step' : change.kind}`;
   switch (change.kind) {
-    case 'write': {
-      const { tuple, lease, delay } = change.value;
-      return { kind: 'write', tuple: tupleOf(tuple, lease, delay, `${at}.`, trace) };
-    }
+    case 'write':
+      return { kind: 'write', tuple: decodeNewTuple(change.value, `${at}.`, trace) };
     case 'put':
       return putOf(change.value, at, trace);
     case 'delete':

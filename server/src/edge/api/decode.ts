@@ -34,18 +34,20 @@ import { roomBytes, stepsProblem } from '../../core/partition/jobs/steps.ts';
 import { timeMsMax } from '../../core/partition/store/deadlines.ts';
 import { failuresCounted, untakenStates } from '../../core/partition/store/rows.ts';
 import { electionTicks } from '../../core/raft/options.ts';
-import type {
-  ClaimRequest,
-  Identity,
-  Request,
-  RequestedTuple,
-  RequestedWait,
-  SettleItem,
-  SpaceRef,
-  States,
-  TakeRequest,
+import {
+  type ClaimRequest,
+  type Identity,
+  type Receipt,
+  type Request,
+  type RequestedTuple,
+  type RequestedWait,
+  type SettleItem,
+  type SpaceRef,
+  type States,
+  shortened,
+  type TakeRequest,
+  waitOfTransaction,
 } from '../../node/router/request.ts';
-import { shortened, waitOfTransaction } from '../../node/router/request.ts';
 import { textLengthMax } from '../../node/schedules/schedule.ts';
 import type { JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { describeRejection } from '../../schema/rejections.ts';
@@ -54,6 +56,7 @@ import {
   cancelReasonOf,
   checkedWaitCount,
   claimKeyOf,
+  decodeNewTuple,
   operationOf,
   positive,
   required,
@@ -125,7 +128,7 @@ function requestIn(space: SpaceRef, call: SpaceCall): Request {
   const operation = 'operation' in value ? operationOf(value.operation, call) : undefined;
   switch (kind) {
     case 'write':
-      return { kind, space, operation, tuples: itemsOf(value) };
+      return { kind, space, operation, tuples: itemsOf(value), isShared: value.isShared };
     case 'importTuples':
       return { kind: 'write', space, operation, tuples: copiesOf(value) };
     case 'read':
@@ -368,7 +371,17 @@ function takeOf(
   const { template, waitMs, max, min } = searchOf(message, message.limit);
   const claim = message.claimOptions === null ? undefined : claimOf(message.claimOptions);
   const order = orderOf(message.order);
-  return { kind: 'take', space, operation, template, waitMs, max, min, claim, order };
+  const receipt = message.receipt === null ? undefined : decodeReceipt(message.receipt, 'receipt');
+  if (receipt !== undefined && operation?.kind !== 'session')
+    reject('REQUEST_INVALID', 'receipt', 'only a take in a session can carry a receipt');
+  return { kind: 'take', space, operation, template, waitMs, max, min, claim, order, receipt };
+}
+
+function decodeReceipt({ sequence, tupleId }: contract.Receipt, field: string): Receipt {
+  return {
+    sequence: positive(sequence, `${field}.sequence`),
+    tuple: positive(tupleId, `${field}.tuple_id`),
+  };
 }
 
 export function claimOf(options: contract.ClaimOptions): ClaimRequest {
@@ -416,9 +429,7 @@ function searchOf(
 function itemsOf({ items, trace }: contract.WriteRequest): readonly RequestedTuple[] {
   checkSize('items', items.length, [1, manyMax], 'tuples');
   const shared = traceOf(trace, '');
-  return items.map(({ tuple, lease, delay }, at) =>
-    tupleOf(tuple, lease, delay, `items[${at}].`, shared),
-  );
+  return items.map((item, at) => decodeNewTuple(item, `items[${at}].`, shared));
 }
 
 function copiesOf({ originals }: contract.ImportRequest): readonly RequestedTuple[] {
@@ -571,10 +582,7 @@ function acknowledgeOf(message: contract.AcknowledgeRequest): Request {
     kind: 'acknowledge',
     session: positive(message.sessionId, 'session_id'),
     lowWatermark: positive(message.lowWatermark, 'low_watermark'),
-    receipts: receipts.map(({ sequence, tupleId }, position) => ({
-      sequence: positive(sequence, `receipts[${position}].sequence`),
-      tuple: positive(tupleId, `receipts[${position}].tuple_id`),
-    })),
+    receipts: receipts.map((receipt, position) => decodeReceipt(receipt, `receipts[${position}]`)),
     returned: returned.map(({ sequence, partition }, position) => ({
       sequence: positive(sequence, `returned[${position}].sequence`),
       partition: partition as PartitionId,

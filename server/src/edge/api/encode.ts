@@ -39,6 +39,7 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
   switch (kind) {
     case 'write':
     case 'importTuples': {
+      if (answer.kind === 'shared') return { kind, value: { written: answer.tuples.map(written) } };
       const { ids: tupleIds, single } = only(answer, 'written');
       const leaseEnd = instant(single?.leaseEndMs);
       return { kind, value: { tupleIds, revision: single?.revision, leaseEnd } };
@@ -52,7 +53,13 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
       };
     }
     case 'take':
-      return { kind, value: { found: foundIn(answer) } };
+      return {
+        kind,
+        value: {
+          found: foundIn(answer),
+          confirmsReceipt: answer.kind === 'found' && answer.confirmsReceipt,
+        },
+      };
     case 'count':
       return { kind, value: { count: only(answer, 'counted').count, check: checkOf(answer) } };
     case 'get': {

@@ -307,9 +307,13 @@ function take(making: Making, request: TakeRequest): Call | Failure {
   const wantsAll = min > 1 || (max > 1 && waitMs === 0 && claim === undefined);
   if (wantsAll && partition === undefined && target.partitions.length > 1)
     return run(making, takeAcross(ownTransaction(making, waitMs), kept(request)));
+  const partitions =
+    partition === undefined ? target.partitions : [space.lineage.heirOf(partition)];
+  const holders = request.receipt && space.lineage.holdersOfTuple(request.receipt.tuple);
   return takeCall(maker.ports, number, {
     operation,
-    partitions: partition === undefined ? target.partitions : [space.lineage.heirOf(partition)],
+    partitions,
+    receipt: holders?.length === 1 && holders[0] === partitions[0] ? request.receipt : undefined,
     query: {
       space: space.id,
       template: target.template,

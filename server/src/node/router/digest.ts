@@ -21,6 +21,7 @@ const ignored: ReadonlySet<string> = new Set([
   'requestId',
   'wait',
   'trace',
+  'receipt',
   'id',
   'conflicts',
   'place',

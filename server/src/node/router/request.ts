@@ -93,6 +93,8 @@ export interface WriteRequest {
   readonly space: SpaceRef;
   readonly operation: Identity | undefined;
   readonly tuples: readonly RequestedTuple[];
+  /** Whether the tuples are separate writes. See tuplet.v1.WriteRequest. */
+  readonly isShared?: boolean;
 }
 
 /** See tuplet.v1.Change. Tags, keys, values and deltas are encoded `Value` messages. */
@@ -255,7 +257,10 @@ export interface TakeRequest {
   readonly needsRoom?: Query['needsRoom'];
   /** Undefined: by age. */
   readonly order?: Order | undefined;
+  /** Acknowledges an earlier take of the session. Ignored unless only one partition can have that tuple and a match. */
+  readonly receipt?: Receipt | undefined;
 }
+
 export interface ClaimRequest extends Omit<ClaimOptions, 'failuresMax'> {
   /** The tuple is dead after this many errors. 0: no limit. Undefined: the limit of the space. */
   readonly failuresMax: number | undefined;
@@ -630,6 +635,8 @@ export type Answer =
       readonly ids: readonly number[];
       readonly single?: WrittenTuple | undefined;
     }
+  /** A shared write: all its tuples, or none. */
+  | { readonly kind: 'shared'; readonly tuples: readonly WrittenTuple[] }
   | Omit<CommittedResult, 'outboxMessages'>
   /**
    * read, take, get. `delivery` is set if the take ran in one of the node's own sessions.
@@ -640,6 +647,8 @@ export type Answer =
       readonly delivery: Delivery | undefined;
       /** For a take from several partitions: those that have more tuples. `ranked` unless their age decides the order. */
       readonly backlogs?: readonly PartitionId[] | 'ranked';
+      /** For a take: whether the receipt that it carried has taken effect. */
+      readonly confirmsReceipt?: boolean;
       /** For a get: the positions of the keys without a tuple. */
       readonly missing?: readonly number[] | undefined;
       /** For the take of a transaction: whether the next match did not fit into the answer. */

@@ -4,7 +4,7 @@ import { merge } from '../../../base/collections.ts';
 import type { CallId, LogIndex, PartitionId, RouterId, Term, TupleId } from '../../../base/ids.ts';
 import { agesPerMs, type StateLimits } from '../../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
-import type { Command, Intent } from '../../../schema/gen/log.ts';
+import type { Command, HandCommand, Intent } from '../../../schema/gen/log.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { Indexes } from '../search/indexes.ts';
@@ -125,6 +125,27 @@ export class LeaderContext {
   propose(command: Command, settle: Settle): void {
     if (this.#waiting.length > 0) this.proposeWaiting();
     this.#propose(command, settle);
+  }
+
+  /** Like `propose`. If the last entry of `proposeLater` is a single receipt of the same session, they become one entry. */
+  proposeHandOver(command: HandCommand, settle: Settle): void {
+    const { operation, tuples, claim, misfit } = command;
+    const [last, received] = this.#waiting.at(-1) ?? [];
+    const isOwn =
+      last?.kind === 'receipt' &&
+      last.session === operation.session &&
+      last.lowWatermark <= operation.lowWatermark;
+    if (!isOwn || last.receipts.length !== 1 || last.returned.length > 0) {
+      this.propose(command, settle);
+      return;
+    }
+    this.#waiting.pop();
+    this.proposeWaiting();
+    const [receipt] = last.receipts;
+    this.#propose({ kind: 'hand', operation, tuples, claim, misfit, receipt }, (outcome, index) => {
+      received?.({ kind: 'received' }, index);
+      settle(outcome, index);
+    });
   }
 
   #propose(command: Command, settle: Settle): void {

@@ -540,8 +540,8 @@ export class Takes implements Service<WaitingTake> {
     this.#enter(waiter, 'logged', tuples);
     if (query.claim?.canEnd !== true) this.#bury(query, tuples);
     const misfit = tuples.find((id) => isMisfit(this.#context, query, id));
-    const command: Command = { kind: 'hand', operation, tuples, claim: query.claim, misfit };
-    this.#context.propose(command, (outcome) => {
+    const command = { kind: 'hand', operation, tuples, claim: query.claim, misfit } as const;
+    this.#context.proposeHandOver(command, (outcome) => {
       if (outcome.kind === 'result' || outcome.kind === 'stop') this.#end(waiter, outcome);
       else if (waiter.isDirect) this.#searchAgain(waiter);
       else this.#miss(waiter);

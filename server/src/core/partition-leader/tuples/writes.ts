@@ -28,12 +28,23 @@ export class Writes {
     const reservation =
       reservations.hasScopes &&
       reservations.against(footprintOfWrites(state, change.space, change.tuples), aheadOf({ age }));
-    if (reservation) parked.park(reservation, () => this.#changes.retry({ ...sent, age }), { age });
+    const { sharedCount, tuples } = change;
+    if (sharedCount !== undefined && (reservation || tuples.length < sharedCount))
+      this.#decline(sent, change);
+    else if (reservation)
+      parked.park(reservation, () => this.#changes.retry({ ...sent, age }), { age });
     else this.#log(sent, change);
   }
 
+  /** K4: shared writes never wait, because one of them would hold up the others. Their client sends each one alone. */
+  #decline(sent: SentChange, { space }: WriteChange): void {
+    const { operation } = sent.message;
+    this.#changes.log(sent, { kind: 'unchanged', operation, rejection: undefined, space });
+  }
+
   /** E2: the entry also hands over the tuples that waiting takes get. */
-  #log(sent: SentChange, { space, tuples }: WriteChange): void {
+  #log(sent: SentChange, change: WriteChange): void {
+    const { space, tuples, sharedCount } = change;
     const { operation } = sent.message;
     const waiters: WaitingTake[] = [];
     const handOvers: HandOver[] = [];
@@ -53,7 +64,8 @@ export class Writes {
       const results = outcome.kind === 'result' ? outcome.handOvers : undefined;
       for (const [at, waiter] of waiters.entries())
         this.#takes.settleHandOver(waiter, results?.[at]);
-      this.#changes.settle(sent, outcome);
+      if (outcome.kind === 'miss' && sharedCount !== undefined) this.#decline(sent, change);
+      else this.#changes.settle(sent, outcome);
     });
   }
 }

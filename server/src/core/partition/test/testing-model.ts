@@ -562,6 +562,10 @@ export class StateModel {
   }
 
   #hand(command: HandCommand): Outcome {
+    const { operation, receipt } = command;
+    const { session, lowWatermark } = operation;
+    if (receipt !== undefined)
+      this.#receipt({ kind: 'receipt', session, lowWatermark, receipts: [receipt], returned: [] });
     const early = this.#begin(command.operation);
     if (early !== undefined) return early;
     if (command.tuples.some((id) => !this.#visible(id) || isProtected(this, id)))

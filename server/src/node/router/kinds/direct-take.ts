@@ -12,7 +12,7 @@ import {
   rejectedBy,
   stopped,
 } from '../failure.ts';
-import type { Answer } from '../request.ts';
+import type { Answer, Receipt } from '../request.ts';
 
 /** A take in a session. */
 export interface Taking {
@@ -26,6 +26,8 @@ export interface Taking {
   readonly waitedMs?: number | undefined;
   /** See Take. */
   readonly reservedBy?: ReadId | undefined;
+  /** See Take. Only if there is a single partition, which has that tuple. */
+  readonly receipt?: Receipt | undefined;
 }
 
 /**
@@ -40,6 +42,9 @@ export class DirectTake implements Call {
   readonly #partition: PartitionId;
   readonly #reservedBy: ReadId | undefined;
   readonly #beganMs: number | undefined;
+  /** Undefined once a leader has confirmed it. */
+  #receipt: Receipt | undefined;
+  #confirmsReceipt = false;
   /** The epoch of the leader that has the take. Undefined if none has it. */
   #epoch: Term | undefined;
   /** How often the take was sent. */
@@ -54,6 +59,7 @@ export class DirectTake implements Call {
     this.query = taking.query;
     this.#partition = present(taking.partitions[0], 'a take must have a partition');
     this.#reservedBy = taking.reservedBy;
+    this.#receipt = taking.receipt;
     this.#beganMs = waitBegin(ports, taking);
     this.#isWaitEnded = !taking.waits;
   }
@@ -68,8 +74,12 @@ export class DirectTake implements Call {
       case 'stop':
         this.#ports.answer(this.#number, stopped(message.why, message.partition));
         return;
+      case 'done':
+        this.#confirmsReceipt = true;
+        this.#receipt = undefined;
+        return;
       case 'result':
-        this.#ports.answer(this.#number, takenAnswer(message.result));
+        this.#ports.answer(this.#number, takenAnswer(message.result, this.#confirmsReceipt));
         return;
       case 'nothing':
         // Ignore a late answer of an earlier leader: the current one may have handed over a tuple.
@@ -143,6 +153,7 @@ export class DirectTake implements Call {
       direct: true,
       waitEnded: this.#isWaitEnded,
       reservedBy: this.#reservedBy,
+      receipt: this.#receipt,
     });
   }
 
@@ -168,8 +179,17 @@ export function queryAfter(ports: CallPorts, query: Query, beganMs: number | und
 }
 
 /** Converts the stored result of a take into an answer. */
-export function takenAnswer(result: Result, backlogs?: readonly PartitionId[] | 'ranked'): Answer {
+export function takenAnswer(
+  result: Result,
+  confirmsReceipt: boolean,
+  backlogs?: readonly PartitionId[] | 'ranked',
+): Answer {
   if (result.kind !== 'handed') return identityReused;
-  const found = { kind: 'found', tuples: result.tuples, delivery: undefined } as const;
+  const found = {
+    kind: 'found',
+    tuples: result.tuples,
+    delivery: undefined,
+    confirmsReceipt,
+  } as const;
   return backlogs === undefined ? found : { ...found, backlogs };
 }

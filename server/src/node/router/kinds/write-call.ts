@@ -16,6 +16,8 @@ const { messageBytesMax } = limits;
 
 /** Creates the call, or returns why the request is invalid. */
 export function writeCall(changing: Changing, request: WriteRequest): Call | Failure {
+  if (request.isShared)
+    return plannedCall(changing, (space) => planShared(request, space), answerOfShared);
   const age = changing.ports.ageOfNow();
   return plannedCall(changing, (space) => planBatch(request, space, age), answerOfBatch);
 }
@@ -61,6 +63,26 @@ function planBatch(request: WriteRequest, space: RoutedSpace, age: number): Chan
     ? ({ kind: 'write', space: id, tuples: placed.map(({ tuple }) => tuple) } as const)
     : ({ kind: 'commit', space: id, age, parts: partsOfBatch(placed), isBatch: true } as const);
   return [{ partition, change, layout }];
+}
+
+/**
+ * K4: like `planBatch`, but never a transaction. If other partitions own some of the tuples, the first one declines. It
+ * must still be asked, because an earlier attempt may have been written before a split.
+ */
+function planShared(request: WriteRequest, space: RoutedSpace): ChangePlan | Failure {
+  const placed = placeAll(request, space);
+  if (isFailure(placed)) return placed;
+  const { partition } = present(placed[0], 'a batch must have a tuple');
+  const tuples = placed.filter((each) => each.partition === partition).map(({ tuple }) => tuple);
+  const change = { kind: 'write', space: space.id, tuples, sharedCount: placed.length } as const;
+  return [{ partition, change, layout: space.layout }];
+}
+
+function answerOfShared([ended]: readonly PartOutcome[]): Answer {
+  const { outcome } = present(ended, 'a batch must have a part');
+  if (isFailure(outcome)) return outcome;
+  if (outcome.kind === 'unchanged') return { kind: 'shared', tuples: [] };
+  return outcome.kind === 'written' ? { kind: 'shared', tuples: outcome.tuples } : identityReused;
 }
 
 function partsOfBatch(placed: readonly PlacedTuple[]): RequestedPart[] {
