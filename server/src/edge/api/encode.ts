@@ -38,12 +38,8 @@ export function withOwnMemory(answer: Success): Success {
 export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
   switch (kind) {
     case 'write':
-    case 'importTuples': {
-      if (answer.kind === 'shared') return { kind, value: { written: answer.tuples.map(written) } };
-      const { ids: tupleIds, single } = only(answer, 'written');
-      const leaseEnd = instant(single?.leaseEndMs);
-      return { kind, value: { tupleIds, revision: single?.revision, leaseEnd } };
-    }
+    case 'importTuples':
+      return { kind, value: writeResponse(answer) };
     case 'read': {
       const nextPageToken = answer.kind === 'found' ? answer.cursor : undefined;
       const place = answer.kind === 'found' ? encodePlace(answer.place) : undefined;
@@ -52,14 +48,10 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
         value: { found: foundIn(answer), nextPageToken, check: checkOf(answer), place },
       };
     }
-    case 'take':
-      return {
-        kind,
-        value: {
-          found: foundIn(answer),
-          confirmsReceipt: answer.kind === 'found' && answer.confirmsReceipt,
-        },
-      };
+    case 'take': {
+      const confirmsReceipt = answer.kind === 'found' && answer.confirmsReceipt;
+      return { kind, value: { found: foundIn(answer), confirmsReceipt } };
+    }
     case 'count':
       return { kind, value: { count: only(answer, 'counted').count, check: checkOf(answer) } };
     case 'get': {
@@ -125,6 +117,12 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
       only(answer, 'session-closed');
       return { kind, value: {} };
   }
+}
+
+function writeResponse(answer: Success): contract.WriteResponseInit {
+  if (answer.kind === 'shared') return { written: answer.tuples.map(written) };
+  const { ids: tupleIds, single } = only(answer, 'written');
+  return { tupleIds, revision: single?.revision, leaseEnd: instant(single?.leaseEndMs) };
 }
 
 function waitQueues(listing: WaitQueueListing): contract.ListWaitQueuesResponseInit {
