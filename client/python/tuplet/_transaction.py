@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 _IDS_PER_MS = 1_024
 # The most tuples that one answer can have.
 _ANSWER_MAX = 1_000
-# The most tuples of one `take_many`, as of the changes in a commit.
+# Maximum number of tuples in one `take_many`, and of changes in a commit.
 _TAKEN_MAX = 10_000
 # A read repeats at most this many changes and checks. With more, the run flushes them first.
 _REPEATED_MAX = 32

@@ -101,7 +101,7 @@ export class Engine {
       wake,
       leaseMs: options.leaseMs ?? limits.sessionLeaseMsDefault,
       name: options.name ?? '',
-      members: outcomes,
+      outcomes,
       sessions: this.#sessions,
       queued: this.#queued,
       start: (call, pauseMs) => this.#begin(call, pauseMs),
@@ -246,7 +246,7 @@ export class Engine {
     // This flush also sends the calls that sessions start now. Only a closing engine needs another
     // one, to notice the sessions that end.
     this.#isAwake = this.#state === 'open';
-    for (const lane of this.#lanes) lane.offerCarrier();
+    for (const lane of this.#lanes) lane.piggybackReceipt();
     for (const session of this.#sessions) this.#wakeAt(session.flush(nowMs));
     this.#isAwake = false;
     for (const lane of this.#lanes) this.#send(lane, nowMs);

@@ -4,7 +4,7 @@ import { TupletError } from '../error.ts';
 import { backOffMs } from './back-off.ts';
 import type { Operation } from './operation.ts';
 import { Session, SessionCall, type SessionHost } from './session.ts';
-import { isSingle, type Members, share } from './shared-call.ts';
+import { isSingle, type SharedCallHost, share } from './shared-call.ts';
 
 /**
  * Maximum number of open operations in a lane, and of sequence numbers that a session can use above its
@@ -20,7 +20,7 @@ const sessionlessMax = 16;
 
 /** Functions of the engine that a lane uses. */
 export interface LaneHost extends SessionHost {
-  readonly members: Members;
+  readonly outcomes: SharedCallHost;
   /** The lease and the name of new sessions. */
   readonly leaseMs: number;
   readonly name: string;
@@ -107,9 +107,9 @@ export class OperationLane {
   }
 
   /** K2: if the only operation that waits to be sent is a take, it can carry the receipt of the last one. */
-  offerCarrier(): void {
+  piggybackReceipt(): void {
     const operation = this.#host.queued.count === 1 && firstIn(this.#queued, 'queued');
-    if (operation && operation.effect === 'takes') this.#session?.entrustReceipt(operation);
+    if (operation && operation.effect === 'takes') this.#session?.piggybackReceipt(operation);
   }
 
   /** First lets the single writes and takes at the front of the queue share calls. */
@@ -123,7 +123,7 @@ export class OperationLane {
       first = firstIn(this.#queued, 'queued');
     }
     if (singles.length === 0) return first;
-    const calls = singles.length === 1 ? singles : share(singles, this.#host.members);
+    const calls = singles.length === 1 ? singles : share(singles, this.#host.outcomes);
     for (const call of calls) if (call.lane === undefined) this.add(call);
     this.enqueueFirst(calls);
     return calls[0];

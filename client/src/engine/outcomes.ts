@@ -10,7 +10,7 @@ import type { EngineEnvironment } from './environment.ts';
 import type { Operation } from './operation.ts';
 import { answerUnreadable, closedWhileWaiting, sessionExpired, timedOut } from './reasons.ts';
 import { isSessionOver } from './session.ts';
-import { type Members, SharedCall } from './shared-call.ts';
+import { SharedCall, type SharedCallHost } from './shared-call.ts';
 import { errorOf } from './status.ts';
 
 /** Even an idle client tells the partitions to drop results of this many bytes (thresholds.md). */
@@ -37,7 +37,7 @@ interface OutcomesHost extends EngineEnvironment {
   wake(): void;
 }
 
-export class Outcomes implements Members {
+export class Outcomes implements SharedCallHost {
   readonly #host: OutcomesHost;
 
   constructor(host: OutcomesHost) {
@@ -162,7 +162,7 @@ export class Outcomes implements Members {
       this.cancel(call, toError);
     } else {
       this.fail(member, toError(false));
-      if (!call.continuesWithoutOne()) this.cancel(call, toError);
+      if (!call.removeMember()) this.cancel(call, toError);
     }
   }
 
@@ -175,12 +175,12 @@ export class Outcomes implements Members {
     // The take has got a tuple, but the answer was lost, and the claim has timed out since then.
     const isClosedTake = effect === 'takes' && reason === 'CLOSED_OPERATION';
     // With TUPLE_BUSY, the server has already waited.
-    const mayPass = isClosedTake || (error.retryable && reason !== 'TUPLE_BUSY');
+    const isTransient = isClosedTake || (error.retryable && reason !== 'TUPLE_BUSY');
     operation.mayHaveActed ||= !error.definite || isClosedTake;
     // There may be room for some members of a shared call, so each one retries alone.
-    const dissolves =
+    const membersRetryAlone =
       operation instanceof SharedCall && !operation.mayAct && reason !== 'STALE_MAP';
-    const isRetryable = mayPass && !dissolves;
+    const isRetryable = isTransient && !membersRetryAlone;
     operation.lastError = error;
     this.#forgetOldFailures(operation);
     const { mapEpoch = 0 } = operation.space?.reference ?? {};

@@ -239,11 +239,11 @@ export class Session {
   }
 
   /** Lets a take that is about to be sent carry the receipt that is due, if there is only one, and for the same partition. */
-  entrustReceipt(carrier: Operation): void {
+  piggybackReceipt(carrier: Operation): void {
     const [take] = this.#unsentTakes;
     const [tupleId] = take?.unreceived ?? [];
     if (take === undefined || tupleId === undefined || this.#carried !== undefined) return;
-    if (this.state !== 'open' || this.#unsentTakes.length + take.unreceived.length > 2) return;
+    if (this.state !== 'open' || this.#unsentTakes.length > 1 || take.unreceived.length > 1) return;
     carrier.partition ??= carrier.space?.partitionOf(carrier.request) ?? 0;
     if (carrier.partition !== partitionOfId(tupleId)) return;
     this.#unsentTakes.length = 0;

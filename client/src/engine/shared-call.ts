@@ -11,7 +11,7 @@ import { Operation, type OperationInput, type Responses } from './operation.ts';
 const sharedBytesMax = 262_144;
 
 /** What a shared call does with its members. */
-export interface Members {
+export interface SharedCallHost {
   /** Ends a member that has read its part of the answer. */
   succeed(member: Operation): void;
   /** Lets a member continue alone, unless it was cancelled. */
@@ -26,7 +26,7 @@ export function isSingle({ request: { kind, value } }: Operation): boolean {
 }
 
 /** Replaces operations with shared calls where it can. Each takes the place of its first member. */
-export function share(singles: readonly Operation[], members: Members): Operation[] {
+export function share(singles: readonly Operation[], host: SharedCallHost): Operation[] {
   const groups: Group[] = [];
   const open = new Map<string, Group>();
   for (const single of singles) {
@@ -43,7 +43,7 @@ export function share(singles: readonly Operation[], members: Members): Operatio
     const [first] = operations;
     if (operations.length === 1) return first;
     const Shared = first.effect === 'takes' ? SharedTake : SharedWrite;
-    return new Shared(operations, members);
+    return new Shared(operations, host);
   });
 }
 
@@ -74,22 +74,23 @@ function sharingKey(operation: Operation): string | undefined {
 export abstract class SharedCall<
   Name extends 'write' | 'take' = 'write' | 'take',
 > extends Operation<Name> {
-  protected readonly members: Members;
-  readonly #operations: Operations;
+  protected readonly host: SharedCallHost;
+  /** All members, in the order of the request. Some may have ended. */
+  protected readonly operations: Readonly<Operations>;
   /** Number of members that have not left. */
   #count: number;
 
   constructor(
     { name, request }: Pick<OperationInput<Name>, 'name' | 'request'>,
     operations: Operations,
-    members: Members,
+    host: SharedCallHost,
   ) {
     const [{ space, partition }] = operations;
     super({ name, request, space, timeoutMs: Number.POSITIVE_INFINITY });
     this.partition = partition;
     this.deadlineMs = Number.POSITIVE_INFINITY;
-    this.members = members;
-    this.#operations = operations;
+    this.host = host;
+    this.operations = operations;
     this.#count = operations.length;
     for (const operation of operations) {
       operation.stage = 'shared';
@@ -97,13 +98,8 @@ export abstract class SharedCall<
     }
   }
 
-  /** All members, in the order of the request. Some may have ended. */
-  protected get operations(): Readonly<Operations> {
-    return this.#operations;
-  }
-
   /** Notes that a member has ended early. Returns false if it was the last one. */
-  continuesWithoutOne(): boolean {
+  removeMember(): boolean {
     this.#count -= 1;
     return this.#count > 0;
   }
@@ -112,19 +108,19 @@ export abstract class SharedCall<
   protected release(member: Operation, isUndone: boolean): void {
     member.actedBefore ||= !isUndone;
     if (this.lastError?.retryable) member.lastError = this.lastError;
-    this.members.release(member);
+    this.host.release(member);
   }
 }
 
 class SharedWrite extends SharedCall<'write'> {
   #isWritten = false;
 
-  constructor(operations: Operations, members: Members) {
+  constructor(operations: Operations, host: SharedCallHost) {
     const items = operations.map(({ request }) => {
       const { items: [item] = [], trace } = request.value as WriteRequestInit;
       return { tuple: item?.tuple, lease: item?.lease, delay: item?.delay, trace };
     });
-    super({ name: 'write', request: { items, isShared: true } }, operations, members);
+    super({ name: 'write', request: { items, isShared: true } }, operations, host);
   }
 
   override read({ written }: Responses['write']): void {
@@ -137,7 +133,7 @@ class SharedWrite extends SharedCall<'write'> {
 
   override succeed(): void {
     for (const member of this.operations)
-      if (this.#isWritten) this.members.succeed(member);
+      if (this.#isWritten) this.host.succeed(member);
       else this.release(member, true);
   }
 
@@ -148,17 +144,17 @@ class SharedWrite extends SharedCall<'write'> {
     const own = isForeign ? errorFor('OUTCOME_UNKNOWN', message, { cause: error }) : error;
     for (const member of this.operations)
       if (error.definite) this.release(member, true);
-      else this.members.fail(member, own);
+      else this.host.fail(member, own);
   }
 }
 
 class SharedTake extends SharedCall<'take'> {
   #found: Responses['take']['found'] = [];
 
-  constructor(operations: Operations, members: Members) {
+  constructor(operations: Operations, host: SharedCallHost) {
     const { template, order } = operations[0].request.value as TakeRequestInit;
     const request = { template, order, limit: operations.length };
-    super({ name: 'take', request }, operations, members);
+    super({ name: 'take', request }, operations, host);
   }
 
   /** The program can exit when it has only the first tuples. */
@@ -181,7 +177,7 @@ class SharedTake extends SharedCall<'take'> {
       // Only an empty answer proves that nothing else matches (semantics 3.34).
       const findsNothing = isEmpty && member.waitMs === 0 && member.cancelError === undefined;
       if (findsNothing) member.read({ found: [], confirmsReceipt: false });
-      if (findsNothing || at < this.#found.length) this.members.succeed(member);
+      if (findsNothing || at < this.#found.length) this.host.succeed(member);
       else this.release(member, !this.actedBefore);
     }
   }

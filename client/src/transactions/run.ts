@@ -94,7 +94,7 @@ interface Flushed {
   readonly check: Promise<Uint8Array> | undefined;
 }
 
-/** Maximum number of tuples in one `takeMany`, as of the changes in a commit. */
+/** Maximum number of tuples in one `takeMany`. A commit has the same limit on its changes. */
 const takenMax = 10_000;
 /** A read repeats at most this many changes and checks. With more, the run flushes them first. */
 const repeatedMax = 32;

@@ -21,8 +21,8 @@ export function awaitClient(
 }
 
 /**
- * T4: calls `resume` when these intents have ended, which can be now. Newer transactions must give way. If an intent
- * lasts for `msMax`, calls `giveUp` instead.
+ * T4: calls `resume` when these intents have ended, which can be now. Newer transactions must give way. If they
+ * last for `msMax`, calls `giveUp` instead.
  */
 export function awaitIntents(
   context: LeaderContext,
@@ -40,11 +40,12 @@ export function awaitIntents(
     resume();
     return;
   }
+  const untilMs = nowMs + msMax;
   const again = (): void =>
     giveUp && state.intents.has(last)
       ? giveUp()
-      : awaitIntents(context, open, age, resume, giveUp, msMax);
-  parked.park(last, again, { age, untilMs: giveUp && nowMs + msMax });
+      : awaitIntents(context, open, age, resume, giveUp, untilMs - context.nowMs);
+  parked.park(last, again, { age, untilMs: giveUp && untilMs });
 }
 
 /** What a call parks on until the queues of a space are built, or have got their share of a limit (G3, G4). */

@@ -111,7 +111,7 @@ export class LoadSample {
     const { tuples: store } = this.#state;
     const ofRow = (row: Row): Sample | [] =>
       row === noRow || store.canSpill(row) ? [] : sampleOf(this.#state, row);
-    const { changed, jobs } = lastJobOf(drafts);
+    const { changed, jobs } = draftsOfLastJob(drafts);
     const tuples = [
       ...flatMap(changed.slice(0, commitTuplesMax), ({ row, contents }) =>
         row === noRow && contents ? sampleOfNew(this.#state, space, contents) : ofRow(row),
@@ -124,8 +124,8 @@ export class LoadSample {
   }
 }
 
-/** X5: a node joins the completions of several jobs in one commit, but need not. Each claim begins another one. */
-function lastJobOf(drafts: readonly Draft[]): { changed: readonly Draft[]; jobs: number } {
+/** X5: a node can join the completions of several jobs in one commit. A split need not keep them together, so only the last job counts. */
+function draftsOfLastJob(drafts: readonly Draft[]): { changed: readonly Draft[]; jobs: number } {
   const claims = drafts.filter(({ completes }) => completes);
   if (claims.length < 2) return { changed: drafts, jobs: 1 };
   const first = claims.reduce((last, { position }) => Math.max(last, position), 0);

@@ -14,7 +14,16 @@ const crossingCost = 2;
 /** Commits that are rarer than this share of all do not tie their tags together. */
 const tyingShare = 0.02;
 /** How much worse the shares of a cut may be before the next kind wins. Only cuts between keys weaken a promise. */
-const handicaps = { slots: 0, tags: 0.02, keys: 0.1, eachKeyField: 0.05 };
+const handicaps = {
+  slots: 0,
+  tags: 0.02,
+  keys: 0.1,
+  eachKeyField: 0.05,
+  tiedTags: 1,
+  unwantedKeys: 2,
+};
+/** The cluster of the tuples that no cut between tags can move. */
+const immovable = '';
 
 /** Where a cut is. Tags are named as by `Workload.tagOf`. */
 export type CutPlace =
@@ -30,7 +39,7 @@ export interface Workload {
   readonly wanted: number;
   /** True if the split must relieve a CPU. Otherwise it must divide the bytes, whatever that costs. */
   readonly isBusy: boolean;
-  /** True if a cut between keys is the last resort. */
+  /** True if the caller discards a cut between keys. Such a cut is still returned, to show that the partition can split. */
   readonly keepsTagsWhole: boolean;
   /** Names the tag of a sample, or all that share its definition. Undefined if a cut cannot move it as a whole. */
   tagOf(sample: Sample): string | undefined;
@@ -82,9 +91,13 @@ function* candidatesOf(workload: Workload): Generator<Candidate> {
     };
   for (const isTied of isBusy ? [true] : [true, false]) {
     const tags = tagsToMove(workload, isTied ? clustersOf(workload) : new Map());
-    const moves = (sample: Sample): boolean => tags.has(tagOf(sample) ?? '');
+    const moves = (sample: Sample): boolean => tags.has(tagOf(sample) ?? immovable);
     // Equal keys stay together if there is any other way.
-    yield { place: { kind: 'tags', tags }, handicap: isTied ? handicaps.tags : 1, moves };
+    yield {
+      place: { kind: 'tags', tags },
+      handicap: isTied ? handicaps.tags : handicaps.tiedTags,
+      moves,
+    };
   }
   const keyed = samples.filter(hasKey);
   for (const [fields, width] of [...prefixWidths, 1].entries()) {
@@ -92,7 +105,9 @@ function* candidatesOf(workload: Workload): Generator<Candidate> {
     if (hash === undefined) continue;
     yield {
       place: { kind: 'keys', hash },
-      handicap: (keepsTagsWhole ? 2 : handicaps.keys) + fields * handicaps.eachKeyField,
+      handicap:
+        (keepsTagsWhole ? handicaps.unwantedKeys : handicaps.keys) +
+        fields * handicaps.eachKeyField,
       moves: (sample) => hasKey(sample) && sample.hash >= hash,
     };
   }
@@ -121,11 +136,11 @@ function boundary(
 
 /**
  * Names the cluster of each tag that is tied to others. Commits tie their tags. Bytes say nothing about later commits,
- * so a split for size also ties all tags that have keys. The cluster '' cannot move.
+ * so a split for size also ties all tags that have keys.
  */
 function clustersOf({ samples, commits, isBusy, tagOf, hasKey }: Workload): Map<string, string> {
   const tagsOf = (tuples: readonly Sample[]): string[] =>
-    [...new Set(tuples.map((sample) => tagOf(sample) ?? ''))].sort();
+    [...new Set(tuples.map((sample) => tagOf(sample) ?? immovable))].sort();
   const rateOf = (some: readonly SampledCommit[]): number =>
     some.reduce((sum, { rate }) => sum + rate, 0);
   const ties = [...groupBy(commits, ({ tuples }) => tagsOf(tuples).join('\n')).values()]
@@ -135,7 +150,7 @@ function clustersOf({ samples, commits, isBusy, tagOf, hasKey }: Workload): Map<
   const clusters = new Map<string, string>();
   for (const tags of ties) {
     const joined = tags.map((tag) => clusters.get(tag) ?? tag).sort();
-    const [first = ''] = joined;
+    const [first = immovable] = joined;
     for (const [tag, cluster] of clusters) if (joined.includes(cluster)) clusters.set(tag, first);
     for (const tag of tags) clusters.set(tag, first);
   }
@@ -148,7 +163,7 @@ function tagsToMove(
   clusters: ReadonlyMap<string, string>,
 ): ReadonlySet<string> {
   const byCluster = groupBy(samples, (sample) => {
-    const tag = tagOf(sample) ?? '';
+    const tag = tagOf(sample) ?? immovable;
     return clusters.get(tag) ?? tag;
   });
   const [heaviest, ...others] = [...byCluster].sort(
@@ -159,7 +174,8 @@ function tagsToMove(
   for (const [cluster, members] of heaviest === undefined ? [] : [...others, heaviest]) {
     const tied = [...clusters].filter(([, its]) => its === cluster).map(([tag]) => tag);
     const isCloser = weightOf(members) < 2 * lacking || tags.size === 0;
-    if (cluster === '' || !isCloser || tags.size + Math.max(1, tied.length) > tagsMax) continue;
+    if (cluster === immovable || !isCloser || tags.size + Math.max(1, tied.length) > tagsMax)
+      continue;
     for (const tag of [cluster, ...tied]) tags.add(tag);
     lacking -= weightOf(members);
   }

@@ -43,7 +43,7 @@ export function planSplit(context: LeaderContext, request: PlanSplit): Plan {
   const inSpace = heaviestOf(samples, ({ space }) => space);
   const record = inSpace[0] && context.ports.map.spaceById(inSpace[0].space);
   if (record === undefined) return { cut: undefined, text: 'the partition is empty' };
-  const space = new SpaceTags(context, record);
+  const space = new CutBuilder(context, record);
   const tagOf = (sample: Sample): string | undefined => space.nameOf(sample);
   const [heaviest] = heaviestOf(inSpace, (sample) => tagOf(sample) ?? sample.tag?.join());
   const tag = heaviest?.tag && decodeValue(heaviest.tag);
@@ -62,7 +62,8 @@ export function planSplit(context: LeaderContext, request: PlanSplit): Plan {
   if (place === 'unbalanced')
     return cannotSplit(name, space.blockerOf(tag) ?? unbalanced(samples, byLoad));
   if (place.kind === 'keys') return space.keyCut(keyed, place.hash, name);
-  const text = `between its ${place.kind === 'slots' && !record.settings.isSpread ? 'spaces' : 'tags'} (${byLoad ? 'busiest' : 'largest'}: ${name})`;
+  const parts = place.kind === 'slots' && !record.settings.isSpread ? 'spaces' : 'tags';
+  const text = `between its ${parts} (${byLoad ? 'busiest' : 'largest'}: ${name})`;
   if (place.kind === 'slots') return { cut: { slot: place.slot as Slot }, text };
   return { cut: { slot: 0 as Slot, tags: space.wholeTags(place.tags) }, text };
 }
@@ -71,7 +72,7 @@ export function planSplit(context: LeaderContext, request: PlanSplit): Plan {
 function halveKeys(context: LeaderContext, { space: id, tag }: SpaceTag): Plan {
   const record = context.ports.map.spaceById(id);
   if (record === undefined) return cannotSplit(tagText(`${id}`, tag), 'the space was dropped');
-  const space = new SpaceTags(context, record);
+  const space = new CutBuilder(context, record);
   const name = tagText(record.name, tag);
   if (context.state.definitions.ofTag(id, tag) === undefined)
     return cannotSplit(
@@ -85,8 +86,8 @@ function halveKeys(context: LeaderContext, { space: id, tag }: SpaceTag): Plan {
   return space.keyCut(space.keyedTags([], tag), width * Math.round((from + to) / 2 / width), name);
 }
 
-/** The tags of one space in this partition. Those that share a definition have one name. */
-class SpaceTags {
+/** Builds cuts for the tags of one space in this partition. Tags that share a definition have one name. */
+class CutBuilder {
   readonly #state: PartitionState;
   readonly #record: SpaceRecord;
   /** The tags by their names, as far as `nameOf` has met them. */
@@ -148,9 +149,15 @@ class SpaceTags {
   }
 
   wholeTags(names: ReadonlySet<string>): TagCut[] {
-    return Array.from(names, (name) =>
-      this.#cutOf({ tags: this.#named.get(name) ?? [], key: [] }, 0),
-    );
+    const cuts: TagCut[] = [];
+    let bytes = 0;
+    for (const name of names) {
+      const whole = { tags: this.#named.get(name) ?? [], key: [] };
+      bytes += bytesOf(whole);
+      if (cuts.length > 0 && bytes > cutBytesMax) break;
+      cuts.push(this.#cutOf(whole, 0));
+    }
+    return cuts;
   }
 
   #cutOf({ tags, key }: Pick<Definition, 'tags' | 'key'>, hash: number): TagCut {
@@ -174,7 +181,7 @@ class SpaceTags {
   }
 }
 
-function bytesOf({ tags, key }: Definition): number {
+function bytesOf({ tags, key }: Pick<Definition, 'tags' | 'key'>): number {
   return encodeValue([...tags, ...key.map(({ text }) => text)]).length;
 }
 

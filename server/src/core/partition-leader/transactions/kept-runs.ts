@@ -12,6 +12,9 @@ import { chargeOfChanges } from '../context/message-bytes.ts';
 import { noReadSet, type OpenRead, useOf } from '../context/open-reads.ts';
 import { Run } from './run.ts';
 
+/** More changes cannot fit into the message of a commit. The factor allows for their longer encoding here. In bytes. */
+const keptBytesMax = 2 * limits.messageBytesMax;
+
 const conflict = describeRejection(rejected('conflict'));
 const tooLarge: RequestRejection = {
   reason: 'REQUEST_TOO_LARGE',
@@ -30,7 +33,7 @@ interface KeptRun {
 
 export class KeptRuns {
   readonly #context: LeaderContext;
-  /** A read without an answer stands for each run. So the run ends like its other reads, with its commit or after 30 s. */
+  /** Each run is registered as an empty read. So it ends like its other reads: with its commit, or after 30 s. */
   readonly #all = new Map<OpenRead, KeptRun>();
 
   constructor(context: LeaderContext) {
@@ -41,7 +44,7 @@ export class KeptRuns {
     const { openReads } = this.#context;
     const flushed = transaction.flushed ?? openReads.idOf(this.#open(space, transaction));
     const run = this.runOf(space, merge(transaction, { flushed }));
-    const rejection = run instanceof Run ? run.isVoid && conflict : run;
+    const rejection = run instanceof Run ? run.hasConflict && conflict : run;
     if (rejection && transaction.flushed === undefined) openReads.closeAll(space, [flushed]);
     this.#context.answer(
       from,
@@ -64,9 +67,11 @@ export class KeptRuns {
     const kept = read && this.#all.get(read);
     if (kept === undefined || kept.user !== user) return conflict;
     // Copy the changes, or they would keep the memory of whole batches of calls.
-    const encoded = kept.run.unknown(changes).map((each) => encodeMessage(writePartChange, each));
+    const encoded = kept.run
+      .newChanges(changes)
+      .map((each) => encodeMessage(writePartChange, each));
     const bytes = encoded.reduce((sum, { length }) => sum + length, kept.bytes);
-    if (bytes > 2 * limits.messageBytesMax) return tooLarge;
+    if (bytes > keptBytesMax) return tooLarge;
     const added = encoded.map((each) => decodeMessage(readPartChange, each));
     if (added.length > 0) {
       const use = useOf(transaction);
@@ -87,7 +92,7 @@ export class KeptRuns {
     this.#all.set(read, kept);
     read.onEnded = () => {
       this.#all.delete(read);
-      kept.run.end();
+      kept.run.dropPlan();
       for (const holder of kept.charged) charges.release(holder);
     };
     return read;

@@ -143,22 +143,20 @@ export class Parts {
       this.#context.parked.unpark(retryOf(space, request.age));
     const planning = { space, changes, isForRead: false, reads, mayWait, prefers, follows };
     planChanges(this.#context, planning, (planned) => {
-      if (!follows && planned.kind === 'locked' && this.#canFollow(request, planned.intent)) {
+      let verdict: ReadyPart | Refusal | undefined;
+      if (request.isCancelled) verdict = lockedTooLong;
+      else if (follows && planned.kind !== 'planned')
+        verdict = this.#awaitIntent(request, follows, undefined, next);
+      else if (planned.kind === 'locked' && this.#canFollow(request, planned.intent))
         this.decide(request, done, planned.intent);
-        return;
-      }
-      const verdict = request.isCancelled
-        ? lockedTooLong
-        : follows && planned.kind !== 'planned'
-          ? this.#awaitIntent(request, follows, undefined, next)
-          : this.#verdict(request, visitor, planned, next, follows);
+      else verdict = this.#verdict(request, visitor, planned, next, follows);
       if (verdict !== undefined) end(verdict);
     });
   }
 
   /**
    * T14: whether a part can be logged right behind the outcome of an intent. It is planned on the tuples as they were
-   * before, and its entry has no effect if that was wrong. Otherwise a client's next commit would wait for its last one.
+   * before, and its entry has no effect if that was wrong. Without this, a client's next commit would wait for its previous one.
    */
   #canFollow({ reads }: PartRequest, intent: Intent): boolean {
     const { endingIntents, parked } = this.#context;

@@ -167,7 +167,7 @@ class Planner {
         const canSplit = definition?.key.length && !definition.forbidsSplit;
         const hash = canSplit ? keyed?.hashPattern(pattern) : 0;
         if (hash === undefined) return false;
-        if (alternatives.length + tags.length === 2) return true;
+        if (alternatives.length === 1 && tags.length === 1) return true;
         const place = `${hash} ${(definition ? keyOf(definition.tags[0] ?? null) : tag).join()}`;
         first ??= place;
         if (place !== first) return false;

@@ -15,7 +15,7 @@ import type { SearchCaller } from '../search/searches.ts';
 import { additionsOf, planChanges } from './planner.ts';
 import { anySubject, overlaps, type Subject, Subjects, union } from './subjects.ts';
 
-/** The changes of a run, as one read sees them. Valid only in the present turn, unless the run has given it up. */
+/** The changes of a run, as one read sees them. Valid only in this turn, unless the read detaches the plan. */
 export interface OwnChanges {
   readonly kind: 'planned';
   readonly plan: Plan;
@@ -30,8 +30,8 @@ interface PartialPlan {
   readonly plan: Plan;
   /** In the order in which they were planned. */
   readonly changes: PartChange[];
-  /** 1 at the index of each of them in the run. */
-  readonly isPlanned: number[];
+  /** True at the index of each of them in the run. */
+  readonly isPlanned: boolean[];
   /** Above their positions. */
   end: number;
   /** The subject of each draft. */
@@ -56,7 +56,7 @@ export class Run {
   /** One of these ends when a tuple or a key of `#partial` changes. */
   #watches: OpenRead[] = [];
 
-  /** `isKept`: whether it serves more than one read. Call `end` after the last one. */
+  /** `isKept`: whether it serves more than one read. Call `dropPlan` after the last one. */
   constructor(context: LeaderContext, space: SpaceId, isKept: boolean) {
     this.#context = context;
     this.#space = space;
@@ -65,13 +65,13 @@ export class Run {
   }
 
   /** Whether one of its reads is no longer valid, so that it cannot commit. */
-  get isVoid(): boolean {
+  get hasConflict(): boolean {
     for (const { isClosed } of this.#reads) if (isClosed) return true;
     return this.#hasLostRead;
   }
 
   /** Those of these changes that it does not have yet. A read repeats the changes since the last flush. */
-  unknown(changes: readonly PartChange[]): readonly PartChange[] {
+  newChanges(changes: readonly PartChange[]): readonly PartChange[] {
     const last = this.#changes.at(-1)?.change.position ?? -1;
     return changes.filter(({ position }) => position > last);
   }
@@ -129,12 +129,12 @@ export class Run {
   }
 
   /** Call it if a read needs its plan for more turns. Later reads then leave that plan alone. */
-  giveUp(plan: Plan): void {
-    if (this.#partial?.plan === plan) this.end();
+  detachPlan(plan: Plan): void {
+    if (this.#partial?.plan === plan) this.dropPlan();
   }
 
   /** Frees its plan. */
-  end(): void {
+  dropPlan(): void {
     for (const watch of this.#watches) this.#context.openReads.close(watch);
     this.#watches = [];
     this.#partial = undefined;
@@ -147,7 +147,7 @@ export class Run {
     this.#partial = undefined;
     if (partial !== undefined && partial.end <= end && openReads.areValid(this.#watches))
       return partial;
-    this.end();
+    this.dropPlan();
     const plan = new Plan(state, this.#space, true, () => []);
     return { plan, changes: [], isPlanned: [], end: 0, subjects: [], guards: new Set() };
   }
@@ -156,13 +156,13 @@ export class Run {
   #select({ isPlanned }: PartialPlan, subject: Subject, end: number): PartChange[] {
     const selected: PartChange[] = [];
     let wanted = subject;
-    while (isPlanned.length < this.#changes.length) isPlanned.push(0);
+    while (isPlanned.length < this.#changes.length) isPlanned.push(false);
     for (let at = this.#changes.length - 1; at >= 0; at -= 1) {
       const each = this.#changes[at];
-      if (each === undefined || isPlanned[at] === 1 || each.change.position >= end) continue;
+      if (each === undefined || isPlanned[at] || each.change.position >= end) continue;
       if (!overlaps(each.subject, wanted)) continue;
       wanted = union(wanted, each.subject);
-      isPlanned[at] = 1;
+      isPlanned[at] = true;
       selected.push(each.change);
     }
     return selected.reverse();

@@ -428,7 +428,7 @@ export class TransactionReads {
   /** Runs a search over several turns. */
   #continue(call: PendingRead, view: View, search: SlicedSearch, done: () => void): void {
     const { searches, openReads } = this.#context;
-    view.run.giveUp(view.plan);
+    view.run.detachPlan(view.plan);
     // The plan refers to rows, which can be reused once their tuples are gone. So watch those tuples during the search.
     const planned = openReads.open(call.space, this.#tuplesOf(view.drafts));
     searches.add({ router: call.from, call: call.message.call }, search, () => {
@@ -790,7 +790,7 @@ export class TransactionReads {
     const { space, from, message, reservation } = call;
     const { conflicts, takes, readOnlyUser } = call.transaction;
     // With this answer, the function could see a state that never existed.
-    if (run.isVoid) {
+    if (run.hasConflict) {
       this.#fail(call, describeRejection(rejected('conflict')));
       return;
     }

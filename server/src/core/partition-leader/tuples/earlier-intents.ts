@@ -31,7 +31,7 @@ export function earlierIntent(
 ): EarlierIntent | undefined {
   const { state, intentSerials } = context;
   if (state.intents.count === 0) return undefined;
-  const concern = new Concern(context, query);
+  const concern = new IntentMatcher(context, query);
   let first: { intent: Intent; fromId: number } | undefined;
   let precedesTake = false;
   for (const intent of state.intents.inSpace(query.space)) {
@@ -45,7 +45,7 @@ export function earlierIntent(
 }
 
 /** Finds the tuples of an intent that matter to a take. */
-class Concern {
+class IntentMatcher {
   readonly #context: LeaderContext;
   readonly #templates: readonly [Template];
   readonly #matcher: LockMatcher;

@@ -186,7 +186,7 @@ export class TagCounts {
   ): number | undefined {
     const { rows, deadlines } = this.#store;
     const tag = this.find(space, stored);
-    if (typeof tag !== 'object') return tag && 0;
+    if (typeof tag !== 'object') return tag === 'unused' ? 0 : undefined;
     let count = states.reduce((sum, state) => sum + tag.counts[state], 0);
     deadlines.visit(timestampMs, (row) => {
       if (

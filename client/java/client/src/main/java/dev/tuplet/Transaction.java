@@ -64,7 +64,7 @@ public final class Transaction extends Reads {
     }
   }
 
-  /** The most tuples of one {@code takeMany}, as of the changes in a commit. */
+  /** Maximum number of tuples in one {@code takeMany}, and of changes in a commit. */
   private static final int TAKEN_MAX = 10_000;
 
   /** A read repeats at most this many changes and checks. With more, the run flushes them first. */
@@ -75,7 +75,7 @@ public final class Transaction extends Reads {
   /** What its commit must pass: the checks of its reads, and that of its last flush. */
   final List<ByteString> checks = new ArrayList<>();
 
-  /** What the next read must say: the header, the last flush, and what has come since. */
+  /** Sent with the next read: the header, the last flush, and all later changes and checks. */
   private final dev.tuplet.v1.Transaction.Builder unflushed;
 
   /** The claims of {@link #complete}. */
