@@ -1,10 +1,11 @@
 /** Decides how many processes a server runs, and the folder, ports and name of each. */
 import { resolve } from 'node:path';
+import { blockCount } from '@tuplet/proto';
 import { defined } from '@tuplet/tools/defined';
 import { UsageError } from '@tuplet/tools/exit';
 import { addressOf, withPort } from '../../base/address.ts';
 import type { NodeId } from '../../base/ids.ts';
-import { groupMax, replicasDefault } from '../../base/limits.ts';
+import { replicasDefault } from '../../base/limits.ts';
 import type { ClusterOptions } from '../../lifecycle/node.ts';
 import { memoryBytesDefault } from '../../node/system/memory-limit.ts';
 import { memoryBytesMin, type ServeOptions } from '../serve-options.ts';
@@ -109,7 +110,7 @@ export function optionsOf(
   };
   const initialMembers =
     cluster.way.kind === 'initialMembers' ? cluster.way.initialMembers.size : 1;
-  const partitionsDefault = Math.min(groupMax, plan.count * Math.max(1, initialMembers));
+  const partitionsDefault = Math.min(blockCount, plan.count * Math.max(1, initialMembers));
   if (process === 1) return { options: flags, cluster, partitionsDefault };
   // Only process 1 bootstraps a cluster.
   const {
