@@ -29,8 +29,7 @@ async function succeeds(t: ExecutionContext, ...args: string[]): Promise<string>
 test('imported tuples are exported as they were, whatever the partitions', async (t) => {
   const [from, to] = await Promise.all([startServer(t), startServer(t, '--partitions', '3')]);
   await using client = await connect(from);
-  const together = [['job', 'done']];
-  await client.admin.createSpace('jobs', { together });
+  await client.admin.createSpace('jobs', { spread: false });
   await client.space('jobs').define('job', { key: 1, unique: true, version: 2 });
   await client.admin.createSpace('more', { like: 'jobs' });
   for (let each = 0; each < 700; each += 1)
@@ -50,7 +49,7 @@ test('imported tuples are exported as they were, whatever the partitions', async
   );
   t.deepEqual(after, before);
   await using other = await connect(to);
-  t.deepEqual((await other.admin.describeSpace('more')).together, together);
+  t.false((await other.admin.describeSpace('more')).spread);
   await succeeds(t, 'export', `${file}-jobs`, 'job,1..3,...', '-s', from);
   t.is(readFileSync(`${file}-jobs`, 'utf8').split('\n').length, 2 + 3 + 1 + 3 + 1);
   writeFileSync(again, readFileSync(file, 'utf8').replace(/.*\n$/, ''));

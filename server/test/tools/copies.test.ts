@@ -109,9 +109,8 @@ async function imported(
 
 test('an import has the definitions of its original, also in another space', async (t) => {
   const { from, to } = await newClusters(t);
-  const together = [['mail', 'sms']];
-  await from.admin.createSpace('shop', { together });
-  await to.admin.createSpace('other', { together });
+  await from.admin.createSpace('shop', { spread: false });
+  await to.admin.createSpace('other', { spread: false });
   const shop = from.space('shop');
   await shop.define('user', { key: [1, '2.id'], unique: true, version: 3 });
   await shop.define('plain', { version: 2 });

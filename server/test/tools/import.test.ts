@@ -30,7 +30,7 @@ test('an import reports everything that it skips', (t) => {
 
 test('imported spaces have their settings, quotas and definitions', async (t) => {
   t.like(await client.admin.describeSpace('shop'), {
-    together: [['mail', 'sms']],
+    spread: false,
     tupleBytesMax: 2e6,
     maxErrors: 4,
     maxTuples: 1_000,
@@ -41,7 +41,7 @@ test('imported spaces have their settings, quotas and definitions', async (t) =>
     maxDoneBytes: 2 ** 21,
   });
   t.like(await client.admin.describeSpace('archive'), { routingName: 'shop' });
-  t.like(await client.admin.describeSpace('copy'), { together: true });
+  t.like(await client.admin.describeSpace('copy'), { spread: false });
   t.deepEqual(await shop.definitions(), [
     lines.find(({ definition }) => definition?.tags[0] === 'mail').definition,
     { tags: ['score'], key: 1, unique: true, version: 1 },

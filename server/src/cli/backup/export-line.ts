@@ -214,7 +214,7 @@ export function parseLine(text: string): ExportLine {
   if (typeof space !== 'string') throw new TypeError('space is missing');
   if (definition !== undefined)
     return { kind: 'definition', space, definition: parseDefinition(definition) };
-  if (tuple === undefined) return { kind: 'space', space, settings: Object(others) };
+  if (tuple === undefined) return { kind: 'space', space, settings: parseSettings(others) };
   if (!Array.isArray(tuple)) throw new TypeError('tuple must be a list');
   const { state, dead, deliveries, failures, crashes, reasons, steps, endingReason, trace } =
     others;
@@ -246,6 +246,12 @@ function parseDefinition(json: unknown): ExportedDefinition {
   const { tags, ...options } = Object(json);
   if (!Array.isArray(tags)) throw new TypeError('the tags of a definition must be a list');
   return { ...options, tags: tags.map(valueFromJson) };
+}
+
+/** Older exports have `together`. Their tags can share a definition, so such a space must not be spread. */
+function parseSettings(json: unknown): SpaceSettings {
+  const { together, ...settings } = Object(json);
+  return together ? { ...settings, spread: false } : settings;
 }
 
 function parseTime(name: string, text: unknown): Timestamp | undefined {

@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs';
 import { type FileHandle, rm, writeFile } from 'node:fs/promises';
 import { type Client, type Space, Timestamp, TupletError } from '@tuplet/client';
-import type { Copy } from '@tuplet/client/admin';
+import type { Copy, SpaceSettings } from '@tuplet/client/admin';
 import { eventTag, scheduleTag } from '@tuplet/proto';
 import { definitionsWith, definitionText, isInForce } from '@tuplet/tools/definitions';
 import { fileMode } from '../../node/system/make-folders.ts';
@@ -151,9 +151,7 @@ async function importBatch(
       if (line.kind === 'mark') continue;
       const space = options.space ?? line.space;
       if (line.kind === 'space') {
-        const settings = { ...line.settings, ifNotExists: true };
-        if (options.space === undefined)
-          await client.admin.createSpace(space, settings, { timeoutMs });
+        if (options.space === undefined) await importSpace(client, space, line.settings);
         fates[at] = 'created';
       } else if (line.kind === 'definition') {
         await importDefinition(client.space(space), line.definition, options);
@@ -175,6 +173,21 @@ async function importBatch(
     }
   }
   return fates;
+}
+
+/** An existing space, such as `default`, must have the same settings. Only `spread` can differ, because no tuple depends on it. */
+async function importSpace(
+  { admin }: Client,
+  name: string,
+  settings: SpaceSettings,
+): Promise<void> {
+  try {
+    await admin.createSpace(name, settings, { timeoutMs });
+  } catch (error) {
+    if (TupletError.from(error).reason !== 'SPACE_EXISTS') throw error;
+    const { spread: _, ...others } = settings;
+    await admin.createSpace(name, { ...others, ifNotExists: true }, { timeoutMs });
+  }
 }
 
 const dividingReasons: readonly string[] = ['REQUEST_TOO_LARGE', 'BATCH_HAS_DUPLICATE'];

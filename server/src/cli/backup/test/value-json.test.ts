@@ -130,32 +130,34 @@ test('a space keeps its failure limit', (t) => {
   }
 });
 
-test('a space keeps what is together', (t) => {
-  const settings = { like: undefined, tupleBytesMax: 9, together: true };
-  const [line = ''] = spaceLines([{ id: 1, name: 'one', settings } as never]);
-  t.like(parseLine(line), { settings: { together: true } });
+test('a space of an older export is not spread if any of its tags were together', (t) => {
+  const parsed = (together: unknown) => parseLine(JSON.stringify({ space: 'one', together }));
+  const space = { kind: 'space', space: 'one' } as const;
+  t.deepEqual(parsed(true), { ...space, settings: { spread: false } });
+  t.deepEqual(parsed([['mail', 'sms']]), { ...space, settings: { spread: false } });
+  t.deepEqual(parsed(false), { ...space, settings: {} });
 });
 
-test('a space created like another one is restored that way, or with its groups of tags if the other is gone', (t) => {
+test('a space created like another one is restored that way, or with its placement if the other is gone', (t) => {
   const common = { routingName: 'one', createdAtMs: 0 } as const;
-  const own = { tagGroups: [{ tags: ['job', new Float(1)] }], like: undefined, tupleBytesMax: 9 };
+  const own = { isSpread: true, like: undefined, tupleBytesMax: 9 };
   const one = { ...common, id: 1, name: 'one', settings: own };
   const two = { ...common, id: 2, name: 'two', settings: { ...own, like: 'one' } };
   const lines = (...spaces: readonly object[]): unknown =>
     spaceLines(spaces as never).map((line) => parseLine(line));
   const created = {
     kind: 'space',
-    settings: { together: [['job', new Float(1)]], tupleBytesMax: 9 },
+    settings: { spread: true, tupleBytesMax: 9 },
   };
   t.deepEqual(lines(one, two), [
     { ...created, space: 'one' },
     { ...created, space: 'two', settings: { like: 'one', tupleBytesMax: 9 } },
   ]);
   t.deepEqual(lines(two), [{ ...created, space: 'two' }]);
-  // The space that it was created like has been replaced by one without groups.
-  const anew = { ...one, id: 3, settings: { ...own, tagGroups: [] } };
+  // The space that it was created like has been replaced by one that is not spread.
+  const anew = { ...one, id: 3, settings: { ...own, isSpread: false } };
   t.deepEqual(lines(two, anew), [
     { ...created, space: 'two' },
-    { ...created, space: 'one', settings: { together: false, tupleBytesMax: 9 } },
+    { ...created, space: 'one', settings: { spread: false, tupleBytesMax: 9 } },
   ]);
 });
