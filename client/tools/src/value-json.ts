@@ -107,10 +107,3 @@ function floatOf(text: string): number {
   if (Number.isFinite(value)) return value;
   throw new TypeError(`${text} is not a 64-bit float`);
 }
-
-/** Converts the setting `together` of a space to JSON. */
-export function togetherToJson(
-  together: boolean | readonly (readonly (Stored | Value)[])[],
-): boolean | unknown[][] {
-  return typeof together === 'boolean' ? together : together.map((tags) => tags.map(valueToJson));
-}

@@ -203,14 +203,14 @@ test('a space can have a failure limit', async (t) => {
   t.is(json.maxErrors, 1);
 });
 
-test('a space can keep tuples with different tags together', async (t) => {
-  const groups = ['--together', 'order,account', '--together', 'in,out'];
-  done(t, await tuplet('default', 'space', 'create', 'shop', ...groups), /^created/);
-  const shop = await tuplet('default', 'space', 'describe', 'shop');
-  t.regex(shop.out, /^together +order,account\ntogether +in,out$/m);
-  done(t, await tuplet('default', 'space', 'create', 'whole', '--together'), /^created/);
-  const whole = await tuplet('default', 'space', 'describe', 'whole');
-  t.regex(whole.out, /^together +yes/m);
+test('a space is only spread on request', async (t) => {
+  const described = async (name: string, ...options: readonly string[]): Promise<string> => {
+    done(t, await tuplet('default', 'space', 'create', name, ...options), /^created/);
+    return (await tuplet('default', 'space', 'describe', name)).out;
+  };
+  t.regex(await described('inboxes', '--spread'), /^spread +yes/m);
+  t.notRegex(await described('whole', '--no-spread'), /^spread/m);
+  t.notRegex(await described('usual'), /^spread/m);
 });
 
 test('quotas are set, changed one by one, and shown with their use', async (t) => {
@@ -262,7 +262,7 @@ test('define changes only the options that it names, and raises the version only
 });
 
 test('tags share a definition, unless that would drop one of two', async (t) => {
-  await tuplet('default', 'space', 'create', 'shared', '--together');
+  await tuplet('default', 'space', 'create', 'shared', '--no-spread');
   await tuplet('shared', 'define', 'mail', '--rate', '5/s');
   await tuplet('shared', 'define', 'sms', '--key', '1', '--unique');
   const both = ['define', 'mail', 'sms', '--concurrency', '2'];
@@ -679,7 +679,7 @@ test('an invalid command line gives exit code 2', async (t) => {
   failed(t, await tuplet(space, 'define', 'job', '--rate', '5'), 2, /A rate looks like/);
   failed(t, await tuplet(space, 'define', '--rate', '5/s'), 2, /name the tag/);
   failed(t, await tuplet(space, 'notify', '-k', 'seen'), 2, /Expected a list of written, taken/);
-  failed(t, await tuplet(space, 'serve', '--partitions', '0'), 2, /from 1 to 256/);
+  failed(t, await tuplet(space, 'serve', '--partitions', '0'), 2, /from 1 to 64/);
   const http = ['--listen', '127.0.0.1:7447', '--listen-http', '127.0.0.1:7447'];
   failed(t, await tuplet(space, 'serve', ...http, '--check'), 2, /--listen-http are both 127/);
   failed(t, await tuplet(space, 'read', 'job', '--states', 'x'), 2, /Expected a list of ready, cl/);

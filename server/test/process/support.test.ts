@@ -28,7 +28,7 @@ test('the diagnostics have the facts about each node, and neither tuples nor sec
   t.teardown(() => server.dispose());
   const url = `tuplet://${server.address}`;
   await using client = await connect(url, { token });
-  await client.admin.createSpace('jobs', { together: [[planted, 'log']], maxErrors: 1 });
+  await client.admin.createSpace('jobs', { spread: false, maxErrors: 1 });
   const jobs = client.space('jobs');
   await jobs.write([planted, 7, { [planted]: planted }]);
   await (await jobs.claim([planted, 7, m.any])).fail(planted);
@@ -54,7 +54,7 @@ test('the diagnostics have the facts about each node, and neither tuples nor sec
   t.like(calls, { space: 'jobs', template: 'string,string..string,!string,{string: ^string}' });
   t.like(JSON.parse(spaces.split('\n')[1] ?? ''), {
     name: 'jobs',
-    together: [['string', 'string']],
+    spread: false,
   });
   t.deepEqual(node.match(/^--- .* ---$/gm), [
     ...['--- metrics.txt ---', '--- process.json ---'],

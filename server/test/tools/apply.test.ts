@@ -126,12 +126,8 @@ done`,
 test('the printed file creates the same spaces, roles and users in another cluster', async (t) => {
   const { client } = await startHouse(t);
   const { admin } = client;
-  const together = [
-    ['log', 'a b'],
-    ['mail', 7],
-  ];
-  await admin.createSpace('shop', { together: true });
-  await admin.createSpace('ruled', { together, maxErrors: 0, tupleBytesMax: 2_000 });
+  await admin.createSpace('shop', { spread: false });
+  await admin.createSpace('ruled', { spread: false, maxErrors: 0, tupleBytesMax: 2_000 });
   const ruled = client.space('ruled');
   await ruled.define(['mail', 7], { key: [1, '2.id'], fair: true, weights: { 7: 2 }, priority: 3 });
   await ruled.define('7', {
@@ -141,7 +137,7 @@ test('the printed file creates the same spaces, roles and users in another clust
     rate: { perKey: '5/250ms' },
   });
   await admin.createSpace('7', { like: 'ruled', maxBytes: 5 });
-  await admin.createSpace('dropped', { together });
+  await admin.createSpace('dropped', { spread: true });
   await admin.createSpace('orphan', { like: 'dropped' });
   await admin.dropSpace('dropped');
   await admin.createSpace('copy', { like: 'shop' });
@@ -161,8 +157,8 @@ test('the printed file creates the same spaces, roles and users in another clust
   t.is(await shown(copy), file);
   t.like(await copy.admin.describeSpace('7'), { routingName: 'ruled', maxBytes: 5 });
   t.deepEqual(await copy.space('ruled').definitions(), await ruled.definitions());
-  t.deepEqual((await copy.admin.describeSpace('orphan')).together, together);
-  t.true((await copy.admin.describeSpace('copy')).together);
+  t.true((await copy.admin.describeSpace('orphan')).spread);
+  t.false((await copy.admin.describeSpace('copy')).spread);
 });
 
 test('a file that cannot be applied as a whole changes nothing, and each reason has a line', async (t) => {
@@ -174,7 +170,7 @@ spaces:
   jobs:
     maxTuples: 5
     maxErrors: 3
-    together: [[b, a]]
+    spread: false
   a b: {}
   copy: { like: none }
   keyless: { definitions: { a: { unique: true } } }
@@ -194,7 +190,7 @@ users:
     'f:12: role idle has a grant without a right for jobs',
     'f:14: user ann has the role none, which does not exist',
     'f:6: space jobs exists, and its maxErrors cannot be changed from 10 to 3',
-    'f:7: space jobs exists, and its together cannot be changed from false to [a, b]',
+    'f:7: space jobs exists, and its spread cannot be changed from true to false',
   ]);
   t.is(await shown(client), before);
 });

@@ -89,15 +89,11 @@ async function make(
   for (const change of changes) {
     const { item, isNew } = change;
     if (item.kind !== 'space') continue;
-    const { definitions, together, ...settings } = item.settings;
+    const { definitions, spread, ...settings } = item.settings;
     if (isNew) {
-      const groups =
-        typeof together === 'object' ? together.map((tags) => tags.flatMap(parseTuple)) : together;
-      await admin.createSpace(
-        item.name,
-        { ...settings, ...defined({ together: groups }) },
-        { signal },
-      );
+      // A file creates the same spaces on a test server, which would spread them by default.
+      const placement = { spread: settings.like === undefined ? spread === true : undefined };
+      await admin.createSpace(item.name, { ...settings, ...defined(placement) }, { signal });
     } else {
       const { like, maxErrors, tupleBytesMax, ...quotas } = settings;
       await admin.setSpaceQuotas(item.name, quotas, { signal });

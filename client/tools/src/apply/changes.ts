@@ -29,7 +29,7 @@ export interface ServerChecks {
     name: string,
     settings: {
       readonly like: string | undefined;
-      readonly together: boolean | undefined;
+      readonly isSpread: boolean | undefined;
       readonly tupleBytesMax: number;
     },
   ): string | undefined;
@@ -83,13 +83,10 @@ function isDefinition(setting: string): boolean {
   return setting.startsWith('definitions.');
 }
 
-/** The order of tags, rights and roles does not matter. */
+/** The order of rights and roles does not matter. */
 function settingText(value: Writable): string {
   if (!Array.isArray(value)) return formatValue(value);
-  const texts = value.map((each) =>
-    Array.isArray(each) ? `[${settingText(each)}]` : formatValue(each),
-  );
-  return texts.sort().join(', ') || 'none';
+  return value.map(formatValue).sort().join(', ') || 'none';
 }
 
 /** Apart from its definitions, all other settings of a space are fixed when it is created. */
@@ -137,8 +134,8 @@ function spaceProblem(
   spaces: ReadonlySet<string>,
   checks: ServerChecks,
 ): string | undefined {
-  const { like, together, tupleBytesMax = limits.tupleBytesDefault } = settings;
-  const problem = checks.space(name, { like, together: Boolean(together), tupleBytesMax });
+  const { like, spread, tupleBytesMax = limits.tupleBytesDefault } = settings;
+  const problem = checks.space(name, { like, isSpread: spread, tupleBytesMax });
   if (problem !== undefined) return `space ${name}: ${problem}`;
   for (const [tags, definition] of Object.entries(settings.definitions ?? {})) {
     const mistake = checks.definition(definition);

@@ -21,7 +21,7 @@ export interface SpaceEntry extends SpaceQuotas {
   /** By tag, or by several such as `mail,sms`. */
   readonly definitions?: Readonly<Record<string, Omit<Definition, 'version'>>>;
   readonly like?: string;
-  readonly together?: boolean | readonly (readonly string[])[];
+  readonly spread?: boolean;
   readonly tupleBytesMax?: number;
   readonly maxErrors?: number;
 }
@@ -128,12 +128,6 @@ const flag: Reader<boolean> = (value, place) =>
 /** The tags in a text such as `mail,sms`, each in its usual spelling. */
 const tags = parsed((text) => parseTuple(text).map(formatValue));
 
-const together: Reader<NonNullable<SpaceEntry['together']>> = (value, place) => {
-  if (!Array.isArray(value)) return flag(value, place);
-  const groups = listOf(listOf(tags))(value, place).map((group) => group.flat());
-  return groups.length > 0 && groups;
-};
-
 const field = parsed(parseField);
 
 function limitsOf<Limit>(limit: Reader<Exclude<Limit, undefined>>): Reader<Limits<Limit>> {
@@ -189,7 +183,7 @@ const fileSettings = settingsOf<{
       maxErrors: parsed(parseCount(0, failureLimitMax)),
       tupleBytesMax: parsed(parseSize(1, limits.tupleBytesMax)),
       like: string,
-      together,
+      spread: flag,
     }),
   ),
   roles: mapOf(settingsOf({ admin: flag, grants: mapOf(rights) })),

@@ -5,7 +5,7 @@ import { doneBytesDefault, failuresMaxDefault, limits, rightNames } from '@tuple
 import { Document, isScalar, visit } from 'yaml';
 import { isPlain } from '../definitions.ts';
 import { formatDuration } from '../duration.ts';
-import { formatTuple, formatValue } from '../language/format.ts';
+import { formatTuple } from '../language/format.ts';
 import type { RoleEntry, SpaceEntry, UserEntry } from './cluster-file.ts';
 
 /** All spaces, roles and users of a cluster, with all their settings. */
@@ -25,18 +25,12 @@ export function contentOf(
   return {
     space: new Map(
       byAge.map(({ name, routingName: like, ...space }) => {
-        const { maxTuples, maxBytes, maxWriteRate, maxErrors, tupleBytesMax, together } = space;
+        const { maxTuples, maxBytes, maxWriteRate, maxErrors, tupleBytesMax, spread } = space;
         const { maxReaderBytes } = space;
         const quotas = { maxTuples, maxBytes, maxWriteRate, maxReaderBytes };
         const { keepDone = 0, maxDoneBytes = doneBytesDefault } = space;
         const history = { keepDone: formatDuration(keepDone), maxDoneBytes };
-        const routing = {
-          like,
-          together:
-            typeof together === 'boolean'
-              ? together
-              : together.map((tags) => tags.map(formatValue)),
-        };
+        const routing = { like, spread };
         const defined = { definitions: definitionsEntry(definitions.get(name) ?? []) };
         return [name, { ...quotas, ...history, maxErrors, tupleBytesMax, ...routing, ...defined }];
       }),
@@ -74,7 +68,7 @@ const defaults: Readonly<Record<string, unknown>> = {
   keepDone: '0',
   maxDoneBytes: doneBytesDefault,
   definitions: {},
-  together: false,
+  spread: false,
   maxErrors: failuresMaxDefault,
   tupleBytesMax: limits.tupleBytesDefault,
   admin: false,
@@ -85,9 +79,9 @@ const defaults: Readonly<Record<string, unknown>> = {
 /** Returns the file that creates this content in a new cluster. */
 export function fileOf({ space, role, user }: Content): object {
   const present = new Set<string | undefined>();
-  const spaces = [...space].map(([name, { like, together, ...settings }]) => {
+  const spaces = [...space].map(([name, { like, spread, ...settings }]) => {
     // Write out the routing if the original space was dropped. A newer one may have its name.
-    const routing = present.has(like) ? { like } : { together };
+    const routing = present.has(like) ? { like } : { spread };
     present.add(name);
     return [name, { ...settings, ...routing }] as const;
   });

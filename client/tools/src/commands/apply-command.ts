@@ -18,7 +18,6 @@ The file is YAML or JSON:
   spaces:
     jobs:
       maxTuples: 100000
-      together: [[mail, sms]]
       definitions:
         webhook: { key: 1, ordered: true, concurrency: { total: 50 } }
         mail,sms: { key: 1, fair: true, weights: { acme: 3 }, rate: { perKey: 5/s } }
@@ -30,7 +29,7 @@ The file is YAML or JSON:
     resizer: { roles: [worker] }
 
 The settings of a space are the options of \`tuplet space create\`: maxTuples, maxBytes, maxWriteRate,
-maxReaderBytes, keepDone, maxDoneBytes, maxErrors, tupleBytesMax, like and together. Anything the file
+maxReaderBytes, keepDone, maxDoneBytes, maxErrors, tupleBytesMax, like and spread. Anything the file
 omits is left unchanged, and no space, role or user is deleted. Only the quotas, the history and the definitions
 of a space can be changed. If any other setting differs, the command reports the line and changes nothing.
 

@@ -53,8 +53,7 @@ It raises the version of the definition, so a program with the old one cannot un
 To remove an option, use --no-unique, --no-ordered, --no-fair or --no-priority, a limit of 0, or a weight of 1.
 --reset removes all options that you do not pass, except --fields.
 
-If you name several tags, they share one order and one limit. They must be co-located: see
-\`tuplet space create NAME --together\`.
+If you name several tags, they share one order and one limit. Their space must not be spread.
 A field is a name or a position: the tag is field 0. Its kind is bool, int, number, string, bytes, timestamp,
 list, record or any. Here, --key is the tag's key, so pass the private key of --cert in TUPLET_KEY.
 ${examples(

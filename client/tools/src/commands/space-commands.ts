@@ -1,7 +1,7 @@
 /** `tuplet space`: creates, changes, lists, describes and drops spaces, with their quotas. */
 import type { SpaceDescription, SpaceLoad, SpaceQuotas, SpaceSettings } from '@tuplet/client/admin';
 import { failureLimitMax, limits } from '@tuplet/proto';
-import { type Command, InvalidArgumentError } from 'commander';
+import type { Command } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';
 import { defined } from '../defined.ts';
 import {
@@ -14,10 +14,7 @@ import {
 } from '../duration.ts';
 import { UsageError } from '../exit.ts';
 import { withoutSchedules } from '../jobs/kinds.ts';
-import { formatTuple } from '../language/format.ts';
-import { LanguageError, parseTuple } from '../language/language.ts';
 import { countedStates, instant } from '../output.ts';
-import { togetherToJson } from '../value-json.ts';
 import { notCounted, toldMissing } from './cluster-status.ts';
 
 export function addSpaceCommands(program: Command): void {
@@ -109,11 +106,8 @@ function addCreate(space: Command): void {
     'create a space; only its quotas and history can be changed later',
   )
     .option('--like <space>', 'put each tag into the same partition as in another space')
-    .option(
-      '--together [tags]',
-      'keep all tags in one partition, or only these, such as order,stock; may be repeated',
-      addGroup,
-    )
+    .option('--spread', 'spread the tags over all partitions; most transactions become slower')
+    .option('--no-spread', 'begin in one partition (default, except on a test server)')
     .option(
       '--max-errors <count>',
       `number of errors after which a tuple is dead, 1 to ${failureLimitMax}; 0: no limit (default: 10)`,
@@ -129,8 +123,7 @@ function addCreate(space: Command): void {
       'after',
       examples(
         'space create orders',
-        'space create shop --together    # one partition, so transactions are faster',
-        'space create bank --together deposit,withdrawal    # they can share an order: see `tuplet define`',
+        'space create inboxes --spread    # for thousands of unrelated tags',
         'space create done --like jobs',
         'space create shop --keep-done 30d    # `tuplet history` finds the jobs of the last 30 days',
         'space create inbox --max-tuples 100000 --max-bytes 2GB    # reject writes beyond this',
@@ -138,9 +131,9 @@ function addCreate(space: Command): void {
     )
     .action(
       withClient(async ({ client, show }, name: string, options: SpaceSettings) => {
-        const { like, together, maxErrors, tupleBytesMax } = options;
+        const { like, spread, maxErrors, tupleBytesMax } = options;
         const created = await client.admin.createSpace(name, {
-          ...defined({ like, together, maxErrors, tupleBytesMax }),
+          ...defined({ like, spread, maxErrors, tupleBytesMax }),
           ...quotasIn(options),
         });
         show(jsonOf(created), `created ${created.name} (id ${created.id})`);
@@ -175,18 +168,7 @@ function addSet(space: Command): void {
     );
 }
 
-function addGroup(text: string, before: SpaceSettings['together'] = []): SpaceSettings['together'] {
-  try {
-    return typeof before === 'boolean' ? before : [...before, parseTuple(text)];
-  } catch (error) {
-    if (error instanceof LanguageError) throw new InvalidArgumentError(error.message);
-    throw error;
-  }
-}
-
 function textOf(space: SpaceDescription): string {
-  const { together } = space;
-  const groups = typeof together === 'boolean' ? [] : together;
   return [
     `name             ${space.name}`,
     `id               ${space.id}`,
@@ -202,19 +184,18 @@ function textOf(space: SpaceDescription): string {
       : [
           `history          ${formatDuration(space.keepDone)}, up to ${formatSize(space.maxDoneBytes ?? 0)} in each partition`,
         ]),
-    ...(together === true ? ['together         yes, all tuples are in one partition'] : []),
-    ...groups.map((tags) => `together         ${formatTuple(tags)}`),
+    ...(space.spread ? ['spread           yes, the tags are in all partitions'] : []),
     `created          ${instant(space.createdAt) ?? ''}`,
   ].join('\n');
 }
 
 function jsonOf(space: SpaceDescription): object {
-  const { name, id, routingName, together, tupleBytesMax, maxErrors, createdAt } = space;
+  const { name, id, routingName, spread, tupleBytesMax, maxErrors, createdAt } = space;
   return {
     name,
     id,
     routingName,
-    together: togetherToJson(together),
+    spread,
     tupleBytesMax,
     maxErrors,
     ...quotasIn(space),

@@ -1,6 +1,6 @@
 /** `tuplet support`: prints what helps others to find the cause of a problem. */
 import { TupletError } from '@tuplet/client';
-import type { ClusterDescription, ClusterNode, SpaceDescription } from '@tuplet/client/admin';
+import type { ClusterDescription, ClusterNode } from '@tuplet/client/admin';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import {
   type ClientOptions,
@@ -11,7 +11,7 @@ import {
 } from '../client-command.ts';
 import { parseDuration } from '../duration.ts';
 import { explain } from '../exit.ts';
-import { kindOfValue, templateShape } from '../language/format-template.ts';
+import { templateShape } from '../language/format-template.ts';
 import { instant } from '../output.ts';
 import { pause } from '../pause.ts';
 import { say } from '../terminal.ts';
@@ -28,7 +28,7 @@ const nodeMsMax = 15_000;
 const help = `
 Prints the state of the cluster, the load of the spaces, the calls that wait, and some samples of \`tuplet top\`;
 and from each node its configuration, metrics, and latest log lines. The text contains names and addresses, but
-no tuples, tokens, keys or passwords. Templates and groups of tags only show the kinds of their values. The report
+no tuples, tokens, keys or passwords. Templates only show the kinds of their values. The report
 marks any missing data, such as that of a node that is down.
 ${examples(
   'support > support.txt',
@@ -95,7 +95,9 @@ export async function report(
   });
   await part('the spaces', async () => {
     const spaces = await client.admin.listSpaces({ signal });
-    return spaces.map((space) => JSON.stringify(withoutTags(space))).join('\n');
+    return spaces
+      .map((space) => JSON.stringify({ ...space, createdAt: instant(space.createdAt) }))
+      .join('\n');
   });
   for (const node of cluster?.nodes.filter(({ state }) => state !== 'removed') ?? [])
     await part(`configuration, metrics and log of ${node.name}`, async () => {
@@ -135,11 +137,4 @@ function addressOf(
   throw new Error(
     'its address for clients is unknown: it has not been connected since the others started',
   );
-}
-
-/** The tags that are together are values from tuples. */
-function withoutTags({ together, ...space }: SpaceDescription): object {
-  const kinds =
-    typeof together === 'boolean' ? together : together.map((tags) => tags.map(kindOfValue));
-  return { ...space, together: kinds, createdAt: instant(space.createdAt) };
 }
