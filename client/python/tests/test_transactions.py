@@ -317,7 +317,7 @@ async def test_an_error_after_many_reads_is_confirmed_in_groups(space, monkeypat
     monkeypatch.setattr(space, "_commit", counting)
     with pytest.raises(LookupError):
         await space.transact(search)
-    assert groups == [100, 50]
+    assert groups == [100, 51]  # The last check is that of the flush.
 
 
 async def test_a_timeout_after_a_conflict_names_the_conflict(space, monkeypatch):

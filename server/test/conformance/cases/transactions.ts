@@ -1,6 +1,6 @@
 /** Cases for transactions: alone, as the end of a job, and as a step. */
 import { setTimeout as pause } from 'node:timers/promises';
-import { metaOf } from '@tuplet/client';
+import { t as m, metaOf } from '@tuplet/client';
 import type { Remote, RemoteRun } from '../driver.ts';
 import { allowMistake, done, type Features, type Fixture, job, template } from '../fixture.ts';
 
@@ -76,6 +76,53 @@ export const transactionFeatures: Features = {
       t.is(await transaction.value(), 'sold');
       f.expectRuns(transaction, 'transaction', 1);
       await f.expect([stock(3), ink, done]);
+    },
+
+    async 'a long transaction sees all its earlier changes, and commits them at once'(t, f) {
+      const client = await connectWithStock(f, 0);
+      const items = Array.from({ length: 100 }, (_, at) => ['stock', at, at] as const);
+      const transaction = transact(client, async (tx) => {
+        for (const [at, item] of items.entries()) {
+          t.is(await pensIn(tx), at);
+          await tx.call('tx.put', { tuple: stock(at + 1) });
+          await tx.call('tx.put', { tuple: item });
+          // The SDK has flushed most of these puts, and no longer sends them with a read.
+          const key = Math.floor(at / 2);
+          t.deepEqual(await tx.call('tx.get', { tag: 'stock', key }), items[key]);
+        }
+        t.is(await tx.call('tx.count', stocks), items.length + 1);
+        await f.expect([stock(0)]);
+      });
+      await transaction.value();
+      t.is(await f.space.count(['stock', m.rest]), items.length + 1);
+      t.deepEqual(await f.space.getMany('stock', ['pen', ...items.keys()]), [stock(100), ...items]);
+    },
+
+    async 'a long transaction runs again if its first read has changed'(t, f) {
+      const client = await connectWithStock(f, 5);
+      let runs = 0;
+      const transaction = transact(client, async (tx) => {
+        runs += 1;
+        const pens = await pensIn(tx);
+        for (let key = 0; key < 40; key += 1) await tx.call('tx.get', { tag: 'stock', key });
+        if (runs === 1) await f.space.put(stock(6));
+        await tx.call('tx.write', { tuple: ['seen', pens] });
+      });
+      await transaction.value();
+      t.is(runs, 2);
+      await f.expect([stock(6), ['seen', 6]]);
+    },
+
+    async 'a long transaction that throws changes nothing'(t, f) {
+      const transaction = transact(await connectWithStock(f, 0), async (tx) => {
+        for (let at = 0; at < 40; at += 1) {
+          t.is(await pensIn(tx), at);
+          await tx.call('tx.put', { tuple: stock(at + 1) });
+        }
+        throw new Error('too many pens');
+      });
+      await t.throwsAsync(transaction.value(), { message: /too many pens/ });
+      await f.expect([stock(0)]);
     },
 
     async '`tx.update` sets a field at the commit'(t, f) {
