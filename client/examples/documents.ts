@@ -24,7 +24,6 @@ const chunkPattern = /.{1,8000}/gsu;
 const sessionLeaseMs = Number(SESSION_LEASE_MS);
 await using client = await connect(TUPLET_SERVER, { name: 'documents', sessionLeaseMs });
 await client.admin.createSpace('documents', {
-  together: true,
   tupleBytesMax: 3 * 1024 * 1024,
   maxErrors: 0, // a 429 counts as an error, and must never make a job dead
   ifNotExists: true,

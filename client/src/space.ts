@@ -469,7 +469,7 @@ export class Space {
    * DEFINITION_DIFFERS. With a lower one, it changes nothing, and prints a process warning. It rejects with
    * DEFINITION_INVALID if tuples contradict the definition.
    *
-   * A list of tags shares one order and one limit. These tags must be `together`: see `createSpace`.
+   * A list of tags shares one order and one limit. Their space must not be `spread`: see `createSpace`.
    */
   define<const Tag extends string | number, Types extends FieldTypes>(
     tag: Tag,

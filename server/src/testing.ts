@@ -21,7 +21,7 @@ import { sessionLeaseMsMax } from './base/limits.ts';
 import { type NodeOptions, type RunningNode, startNode } from './lifecycle/node.ts';
 import { MemoryDisk } from './node/system/memory-disk.ts';
 
-/** Options of a test node. By default, it has 16 `partitions` and `spreadsKeys`, so that a test shows what production does. */
+/** Options of a test node. By default, it has 16 `partitions` and `spreadsKeys`, so that a test shows what a large cluster does. */
 export interface TestNodeOptions
   extends Pick<NodeOptions, 'partitions' | 'spreadsKeys' | 'logger' | 'gatewayLimits'> {
   /** Disk of an earlier test node that was closed. The new node starts with its data. */

@@ -464,7 +464,7 @@ test('pumps that start at once share one list, and write each row once', async (
 
 test('a pump waits until its space has room, and until the pool has a free connection', async (t) => {
   // Across partitions, the commit would need room for the old and the new list at once.
-  await client.admin.createSpace('narrow', { maxTuples: 1, together: [['tuplet/pump', 'waited']] });
+  await client.admin.createSpace('narrow', { maxTuples: 1, spread: false });
   const space = client.space('narrow');
   await space.write(['full']);
   postgres.sql(`create table waiting (id serial primary key, tuple jsonb not null);

@@ -17,7 +17,7 @@ import tuplet.testing
 # These arguments have the same names in the SDK, in snake case and in seconds.
 OPTIONS = """sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs retry
     concurrency maxCrashes deadlineMs batch batchWaitMs offlineTimeoutMs retryInMs limit
-    together min maxDelayMs orderBy descending cursor wait""".split()
+    spread min maxDelayMs orderBy descending cursor wait""".split()
 
 # What each command has created, and its task.
 objects, tasks = {}, {}

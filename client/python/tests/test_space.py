@@ -103,22 +103,20 @@ async def test_the_history_continues_after_a_full_page(client, create_space):
     assert await shop.jobs.remove_history(("order",)) == 1_200
 
 
-@pytest.mark.parametrize("together", [False, True, [["a", "b"], ["c", "d"]]])
+@pytest.mark.parametrize("spread", [False, True])
 async def test_if_not_exists_accepts_a_space_with_the_same_settings(
-    client, create_space, caplog, together
+    client, create_space, caplog, spread
 ):
-    settings = {"together": together, "max_tuples": 9, "keep_done": 60}
+    settings = {"spread": spread, "max_tuples": 9, "keep_done": 60}
     name = create_space(if_not_exists=True, **settings)
     create = functools.partial(client.admin.create_space, name, if_not_exists=True)
     await create()
     await create(**settings)
     await create(max_errors=10, max_bytes=0)
-    if isinstance(together, list):
-        await create(together=[["d", "c"], ["a", "b"]])
     assert caplog.messages == []
     await create(max_tuples=0, keep_done=30)
     assert "max_tuples and keep_done" in caplog.messages[0]
-    for key, value in [("together", not together), ("together", [["a", "c"]]), ("max_errors", 0)]:
+    for key, value in [("spread", not spread), ("max_errors", 0)]:
         with pytest.raises(tuplet.TupletError, match=f"SPACE_EXISTS: .* for {key}"):
             await create(**{key: value})
     with pytest.raises(tuplet.TupletError, match="SPACE_EXISTS"):
@@ -182,8 +180,6 @@ async def test_arguments_that_the_server_would_misread_are_rejected(client, spac
         await space.count(states=["asleep"])
     with pytest.raises(TypeError, match="list of keys"):
         await space.get_many("user", "ann")
-    with pytest.raises(TypeError, match="lists of tags"):
-        await client.admin.create_space("flat", together=["order", "stock"])
 
 
 async def test_an_error_says_what_to_do(client):

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from ._awaiting import must_await
 from ._contract import TupletError, log, message, new_id
-from ._values import Seconds, duration_of, limit_of, value_of
+from ._values import Seconds, duration_of, limit_of
 
 if TYPE_CHECKING:
     from ._client import Client
@@ -29,7 +28,7 @@ class Admin:
         max_tuples: int | None = None,
         max_bytes: int | None = None,
         keep_done: Seconds | None = None,
-        together: bool | Sequence[Sequence[Any]] | None = None,
+        spread: bool | None = None,
         if_not_exists: bool = False,
     ) -> None:
         """Creates a space. Raises SPACE_EXISTS if there is one with this name.
@@ -38,21 +37,20 @@ class Admin:
             max_errors: a job is dead after this many errors. 0: no limit. Default: 10.
             max_tuples, max_bytes: quotas. Default: none.
             keep_done: how long finished jobs stay in the history. Default: no history.
-            together: co-locates all tags, or each list of tags: `[["order", "stock"]]`.
-                They can then share a definition, and their transactions are faster.
-            if_not_exists: accepts an existing space, unless its `together` or `max_errors`
+            spread: spreads the tags over all partitions. That suits thousands of unrelated tags,
+                but most transactions become slower, and tags cannot share a definition.
+                Default: False, but True on a test server.
+            if_not_exists: accepts an existing space, unless its `spread` or `max_errors`
                 differ from those that you pass. Other settings stay as they are, because
                 administrators can change them. If they differ, the call logs a warning.
         """
-        fixed = {"together": together, "errors_max": limit_of(max_errors)}
+        fixed = {"spread": spread, "errors_max": limit_of(max_errors)}
         quotas = {
             "tuples_max": max_tuples,
             "bytes_max": max_bytes,
             "keep_done": duration_of(keep_done),
         }
-        settings = message("tuplet.v1.SpaceSettings")(
-            **{**fixed, **_together(together)}, quotas=quotas
-        )
+        settings = message("tuplet.v1.SpaceSettings")(**fixed, quotas=quotas)
         try:
             await self._client._call("CreateSpace", name=name, settings=settings, **new_id())
         except TupletError as error:
@@ -71,25 +69,10 @@ class Admin:
         await self._client._call("DropSpace", name=name, **new_id())
 
 
-def _together(together: bool | Sequence[Sequence[Any]] | None) -> dict[str, Any]:
-    if together is None or isinstance(together, bool):
-        return {"together": together}
-    if not all(isinstance(tags, (list, tuple)) for tags in together):
-        raise TypeError(f'expected lists of tags such as [["order", "stock"]], got {together!r}')
-    return {"together": False, "tag_groups": [{"tags": map(value_of, tags)} for tags in together]}
-
-
 def _differences(existing: Any, wanted: Any, given: dict[str, Any]) -> str:
     """Names the given arguments whose fields differ between two messages."""
     return " and ".join(
         re.sub("(.*)_max", r"max_\1", field)
         for field, value in given.items()
-        if value is not None and _comparable(existing, field) != _comparable(wanted, field)
+        if value is not None and getattr(existing, field) != getattr(wanted, field)
     )
-
-
-def _comparable(settings: Any, field: str) -> Any:
-    """The order of groups, and of their tags, does not matter."""
-    if field == "together" and settings.tag_groups:
-        return {frozenset(map(str, group.tags)) for group in settings.tag_groups}
-    return getattr(settings, field)

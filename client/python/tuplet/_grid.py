@@ -146,7 +146,7 @@ class Grid(Queries):
 
         Args:
             tag: a dataclass, whose fields the server then checks. Or a tag, or a list of tags that
-                are `together` and share one order and one limit.
+                share one order and one limit. Their space must not be `spread`.
             key: the field or fields that group the tuples: `"id"`, `[1, 2]` or `"1.tenant"`.
             unique: at most one tuple has each key. `put`, `get` and `delete` need this.
             ordered: the jobs of a key run one at a time, the oldest first.

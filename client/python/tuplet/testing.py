@@ -19,7 +19,7 @@ def server(command: Sequence[str | Path] = ("tuplet",)) -> Iterator[str]:
         raise FileNotFoundError(f"cannot find {command[0]}; add it to the PATH, or pass `command`")
     with tempfile.TemporaryDirectory(prefix="tuplet-") as folder:
         log, end = Path(folder, "log"), time.monotonic() + _START_SECONDS
-        # Tags and keys are in several partitions, as in production.
+        # Tags and keys are in several partitions, as in a large cluster.
         options = ["serve", "--listen=127.0.0.1:0", "--partitions=4", "--spread-keys"]
         options.append(f"--data={folder}/data")
         with log.open("w") as out:

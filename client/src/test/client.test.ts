@@ -294,7 +294,7 @@ test('arguments of the wrong type are rejected with INVALID_ARGUMENT, and nothin
       () => client.admin.dropSpace(wrong),
       () => client.admin.createSpace('a', wrong),
       () => client.admin.createSpace('a', { like: wrong }),
-      () => client.admin.createSpace('a', { together: [wrong] }),
+      () => client.admin.createSpace('a', { spread: wrong }),
       () => client.admin.readGroup(1, { address: wrong }).next(),
       () => jobs.writeMany(wrong),
       () => jobs.transact(wrong),

@@ -69,7 +69,7 @@ interface Created {
 const optionNames =
   `sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs
   concurrency maxCrashes deadlineMs batchWaitMs offlineTimeoutMs retryInMs retry limit
-  together min maxDelayMs orderBy descending cursor wait`.split(/\s+/);
+  spread min maxDelayMs orderBy descending cursor wait`.split(/\s+/);
 
 const objects = new Map<number | undefined, Partial<Created>>();
 /** The commands of each run. */

@@ -6,7 +6,7 @@ import { t as formal, PreparedTemplate } from '../../tuples/template.ts';
 import { Placement } from '../placement.ts';
 import { tupleBytes } from '../request-fields.ts';
 
-const placement = new Placement(new Layout({ id: 1, routing: new Routing('jobs') }, 16, []));
+const placement = new Placement(new Layout({ id: 1, routing: new Routing('jobs', true) }, 16, []));
 const pinned = new PreparedTemplate(['job', 7, formal.any]).encode();
 const open = new PreparedTemplate([formal.any, formal.any, formal.any]).encode();
 const tuple = tupleBytes(['job', 7, 'x']);

@@ -22,10 +22,10 @@ async function connectWithUsers(f: Fixture): Promise<Remote> {
 
 export const gridFeatures: Features = {
   definitions: {
-    async 'tags that are together share a definition with all options'(t, f) {
+    async 'tags share a definition with all options'(t, f) {
       const [name, tags] = [`${f.name}-new`, ['deposit', 'withdrawal']];
-      await (await f.connect()).call('createSpace', { name, together: [tags] });
-      t.like(await f.admin.describeSpace(name), { together: [tags] });
+      await (await f.connect()).call('createSpace', { name, spread: false });
+      t.like(await f.admin.describeSpace(name), { spread: false });
       const definition = {
         key: [1, '2.id'],
         ordered: true,

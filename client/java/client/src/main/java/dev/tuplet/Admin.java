@@ -18,7 +18,7 @@ public final class Admin {
     return createSpace(name, SpaceSettings.getDefaultInstance());
   }
 
-  /** Creates a space with tag groups, quotas or a history: see docs/reference/api.md. */
+  /** Creates a space with settings, such as quotas or a history: see docs/reference/api.md. */
   public Space createSpace(String name, SpaceSettings settings) {
     var request = CreateSpaceRequest.newBuilder().setName(name).setSettings(settings);
     request.setRequestId(Space.newId().getRequestId());

@@ -39,8 +39,7 @@ public final class Definition {
   /**
    * Returns a definition without options. Each tag is the class of a record, or a first field. A
    * single record also names the fields, which the server then checks: only an Optional or an
-   * Object can be null. Several tags share one order and one limit, and must be co-located in the
-   * space's settings.
+   * Object can be null. Several tags share one order and one limit. Their space must not be spread.
    */
   public static Definition of(Object... tags) {
     var encoded = dev.tuplet.v1.Definition.newBuilder();

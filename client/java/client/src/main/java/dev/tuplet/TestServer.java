@@ -25,7 +25,7 @@ public final class TestServer implements AutoCloseable {
       folder = Files.createTempDirectory("tuplet-java-");
       var log = folder.resolve("log");
       var command = System.getProperty("tuplet.command", "tuplet");
-      // Tags and keys are in several partitions, as in production.
+      // Tags and keys are in several partitions, as in a large cluster.
       var serve = new ProcessBuilder(command, "serve", "--listen=127.0.0.1:0", "--partitions=4");
       serve.command().addAll(List.of("--spread-keys", "--data=" + folder.resolve("data")));
       serve.command().addAll(List.of(options));

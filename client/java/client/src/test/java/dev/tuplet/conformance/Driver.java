@@ -191,11 +191,7 @@ public final class Driver {
         var settings = SpaceSettings.newBuilder();
         if (c.has("maxErrors")) settings.setErrorsMax((int) c.number("maxErrors"));
         if (c.has("maxTuples")) settings.getQuotasBuilder().setTuplesMax(c.number("maxTuples"));
-        if (c.has("together"))
-          for (var tags : toTuples(c.get("together"))) {
-            var group = settings.addTagGroupsBuilder();
-            for (var tag : tags.fields()) group.addTagsBuilder().setStringValue((String) tag);
-          }
+        if (c.has("spread")) settings.setSpread(Boolean.TRUE.equals(c.get("spread")));
         own.client.admin().createSpace(c.text("name"), settings.build());
       }
       case "dropSpace" -> own.client.admin().dropSpace(c.text("name"));
