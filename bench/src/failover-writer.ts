@@ -20,16 +20,14 @@ export class FailoverWriter {
   /** Number of definite failures, and of writes with an unknown outcome. */
   readonly failures: { definite: number; unknown: number } = { definite: 0, unknown: 0 };
   readonly #client: Client;
-  readonly #space: Space;
-  readonly #tags: ReadonlyMap<number, string>;
+  readonly #spaces: ReadonlyMap<number, Space>;
   readonly #open = new Set<Promise<void>>();
   readonly #timers: NodeJS.Timeout[] = [];
 
-  /** `tags`: for each partition, a tag that belongs to it. */
-  constructor(client: Client, tags: ReadonlyMap<number, string>) {
+  /** `spaces`: for each partition, the name of a space in it. */
+  constructor(client: Client, spaces: ReadonlyMap<number, string>) {
     this.#client = client;
-    this.#space = client.space('default');
-    this.#tags = tags;
+    this.#spaces = new Map([...spaces].map(([partition, name]) => [partition, client.space(name)]));
   }
 
   /** Also writes to these partitions in turn from now on. */
@@ -73,7 +71,7 @@ export class FailoverWriter {
   async #write(partition: number): Promise<void> {
     const begunMs = performance.now();
     try {
-      await this.#space.write([this.#tags.get(partition) ?? '', begunMs]);
+      await this.#spaces.get(partition)?.write(['written', begunMs]);
       this.written.push({ partition, begunMs, endedMs: performance.now() });
     } catch (error) {
       if (!(error instanceof TupletError)) throw error;

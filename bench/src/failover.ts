@@ -77,7 +77,7 @@ export async function failover(
   const echoes = new SteadyEchoes();
   try {
     say(`${options.nodes} nodes; ${nodes.network.says}`);
-    const run = new FailoverRun(nodes, await tagsOf(nodes), echoes);
+    const run = new FailoverRun(nodes, await spacesOf(nodes), echoes);
     const results: Record<string, unknown> = { network: nodes.network.says };
     for (const kind of options.kinds) results[kind] = await run.faults(kind, options.times);
     return results;
@@ -89,14 +89,14 @@ export async function failover(
 
 class FailoverRun {
   readonly #nodes: FailoverNodes;
-  readonly #tags: ReadonlyMap<number, string>;
+  readonly #spaces: ReadonlyMap<number, string>;
   /** Echo latencies, which show whether the machine itself was slow. */
   readonly #echoes: SteadyEchoes;
   #at = 0;
 
-  constructor(nodes: FailoverNodes, tags: ReadonlyMap<number, string>, echoes: SteadyEchoes) {
+  constructor(nodes: FailoverNodes, spaces: ReadonlyMap<number, string>, echoes: SteadyEchoes) {
     this.#nodes = nodes;
-    this.#tags = tags;
+    this.#spaces = spaces;
     this.#echoes = echoes;
   }
 
@@ -130,7 +130,7 @@ class FailoverRun {
     const elsewhere = (victim % nodes.count) + 1;
     const writers: FailoverWriter[] = [];
     for (const first of [elsewhere, victim]) {
-      const writer = new FailoverWriter(await connect(nodes.url(first)), this.#tags);
+      const writer = new FailoverWriter(await connect(nodes.url(first)), this.#spaces);
       writer.begin([target]);
       writer.begin([...lost]);
       writer.begin(others);
@@ -266,22 +266,24 @@ function line({ median, most, max }: Summary): string {
   return `${median.toFixed(0)} (47th of 50 ${most.toFixed(0)}, most ${max.toFixed(0)}) ms`;
 }
 
-/** Finds a tag for each partition by writing tuples. */
-async function tagsOf(nodes: FailoverNodes): Promise<ReadonlyMap<number, string>> {
+/** Finds a space for each partition, by writing a tuple to new ones. */
+async function spacesOf(nodes: FailoverNodes): Promise<ReadonlyMap<number, string>> {
   const client = await connect(nodes.url(1));
-  const tags = new Map<number, string>();
+  const spaces = new Map<number, string>();
   let before = await nodes.leaders();
-  for (let each = 0; tags.size < before.size; each += 1) {
-    await client.space('default').write([`tag-${each}`, 0]);
+  for (let each = 0; spaces.size < before.size; each += 1) {
+    const name = `space-${each}`;
+    await client.admin.createSpace(name);
+    await client.space(name).write(['written', 0]);
     const after = await nodes.leaders();
     for (const [partition, { ready }] of after) {
-      if (ready > (before.get(partition)?.ready ?? 0) && !tags.has(partition))
-        tags.set(partition, `tag-${each}`);
+      if (ready > (before.get(partition)?.ready ?? 0) && !spaces.has(partition))
+        spaces.set(partition, name);
     }
     before = after;
   }
   await client.close();
-  return tags;
+  return spaces;
 }
 
 function later(ms: number): Promise<void> {

@@ -30,7 +30,6 @@ interface Options {
   readonly sales: SaleLoad[];
   readonly delayMs: number;
   readonly items: number;
-  readonly together: boolean;
   readonly warehouses: number;
   readonly scale: number;
   readonly terminals?: number;
@@ -148,7 +147,6 @@ const program = new Command('bench')
   )
   .option('--delay-ms <ms>', 'in sale: delay of all links, each way', positive, 10)
   .option('--items <count>', 'in sale: number of busy items', positive, 1)
-  .option('--no-together', 'in sale: let the tags be in different partitions')
   .option('--warehouses <count>', 'in tpcc: number of warehouses', positive, 2)
   .option('--scale <share>', 'in tpcc: share of the items, customers and orders', positive, 0.1)
   .option(

@@ -61,10 +61,11 @@ export class Load {
   /** Creates the space `name` for it. */
   static async start(url: string, name: string, kind: ScaleLoad, answerMs: number): Promise<Load> {
     const client = await connect(url, { sessionLeaseMs: 60_000 });
-    const tags = kind === 'records' ? ['jobs', 'record'] : [kind];
-    await client.admin.createSpace(name, tags.length > 1 ? { together: [tags] } : {});
+    await client.admin.createSpace(name);
     const space = client.space(name);
-    await space.define(tags, { key: 1, unique: kind === 'grid' });
+    await space.define(kind === 'grid' ? 'grid' : 'jobs', { key: 1, unique: kind === 'grid' });
+    // A job and its record have equal keys, so a split keeps them in one partition.
+    if (kind === 'records') await space.define('record', { key: 1, unique: true });
     for (let first = 0; kind === 'records' && first < recordCount; first += recordBatch)
       await space.writeMany(
         Array.from({ length: recordBatch }, (_, at) => ['record', first + at, 0]),

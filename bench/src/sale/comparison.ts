@@ -33,8 +33,6 @@ interface SaleOptions extends LoadOptions {
   readonly loads: readonly SaleLoad[];
   readonly nodeCounts: readonly number[];
   readonly delayMs: number;
-  /** Whether all tags are in one partition. */
-  readonly together: boolean;
 }
 
 /** The ways of Tuplet and PostgreSQL whose speeds are compared. */
@@ -60,13 +58,13 @@ async function measureSetup(
   setup: Setup,
   options: SaleOptions,
 ): Promise<SaleRow[]> {
-  const { rounds, withPostgres, loads, together } = options;
+  const { rounds, withPostgres, loads } = options;
   const { nodes, delayMs } = setup;
   const network = delayMs > 0 ? new DelayedNetwork(delayMs) : loopback;
   const rows: SaleRow[] = [];
   const shops: Shop[] = [];
   try {
-    shops.push(await startTupletShop(folder, { nodes, network, together }));
+    shops.push(await startTupletShop(folder, { nodes, network }));
     const postgres = withPostgres ? await startPostgresShop(folder, { nodes, network }) : undefined;
     if (postgres !== undefined) shops.push(postgres);
     else if (withPostgres) say('postgresql is not installed: skipped');

@@ -14,7 +14,7 @@ const delayMs = 10;
 test("the README's worker keeps right books in each load, across a delay", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-sale-'));
   const network = new DelayedNetwork(delayMs);
-  const shop: Shop = await startTupletShop(folder, { nodes: 1, network, together: true });
+  const shop: Shop = await startTupletShop(folder, { nodes: 1, network });
   t.teardown(async () => {
     await shop.close();
     await network.close();

@@ -30,10 +30,10 @@ const ways = {
     },
 };
 
-/** Tuplet with its default options. With `together`, all tags share a partition. All handlers share a client. */
+/** Tuplet with its default options. All handlers share a client. */
 export async function startTupletShop(
   folder: string,
-  { nodes, network, together }: { nodes: number; network: Network; together: boolean },
+  { nodes, network }: { nodes: number; network: Network },
 ): Promise<Shop<keyof typeof ways>> {
   const servers = await startTupletNodes(folder, { nodes, network });
   const client = await connect(`tuplet://${servers.map(({ address }) => address).join(',')}`);
@@ -45,8 +45,7 @@ export async function startTupletShop(
     open: async (way, sale) => {
       sales += 1;
       const name = `sale-${sales}`;
-      // With `like`, the tags are in the same partitions in all rounds.
-      await client.admin.createSpace(name, together ? { together } : { like: 'default' });
+      await client.admin.createSpace(name);
       const space = client.space(name);
       const program = await loadProgram(space);
       await fill(space, program, sale);
