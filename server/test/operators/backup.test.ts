@@ -77,8 +77,7 @@ test.serial(
     const cluster = await ServerCluster.start(3);
     t.teardown(() => cluster.dispose());
     await using client = await connect(cluster.url());
-    const together = [['job', 'done']];
-    await client.admin.createSpace('jobs', { together });
+    await client.admin.createSpace('jobs', { spread: true });
     await client.admin.createSpace('gone');
     await client.admin.dropSpace('gone');
     for (let each = 0; each < 200; each += 1) await client.space('default').write(['before', each]);
@@ -113,7 +112,7 @@ test.serial(
         (await restored.admin.listSpaces()).map(({ name }) => name),
         ['default', 'jobs'],
       );
-      t.like(await restored.admin.describeSpace('jobs'), { together });
+      t.like(await restored.admin.describeSpace('jobs'), { spread: true });
       await restored.space('jobs').write(['job', -1, '']);
       t.deepEqual(await restored.space('jobs').take(['job', -1, '']), ['job', -1, '']);
       const { clusterId } = await restored.admin.describeNode();
@@ -207,7 +206,7 @@ test.serial(
     const cluster = await ServerCluster.start(3);
     t.teardown(() => cluster.dispose());
     await using client = await connect(cluster.url());
-    await client.admin.createSpace('bank');
+    await client.admin.createSpace('bank', { spread: true });
     const bank = client.space('bank');
     await bank.define('account', { key: 1, unique: true });
     await bank.writeMany(Array.from({ length: accounts }, (_, each) => ['account', each, 1_000]));

@@ -22,7 +22,10 @@ async function leadersOf({ admin }: Client): Promise<readonly string[]> {
 }
 
 test('if two of three nodes cannot reach each other, the third one leads, and the status shows the cut', async (t) => {
-  const cluster = await ServerCluster.start(3, { isProxied: true });
+  const cluster = await ServerCluster.start(3, {
+    isProxied: true,
+    arguments: ['--partitions', '3'],
+  });
   t.teardown(() => cluster.dispose());
   // Each client knows only one node.
   const clients = await Promise.all(cluster.nodes.map((node) => connect(cluster.url([node]))));

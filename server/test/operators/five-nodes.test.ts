@@ -8,7 +8,8 @@ test.serial('five nodes bootstrap a cluster, and each serves all partitions', as
   const cluster = await ServerCluster.start(5);
   try {
     const clients = await Promise.all(cluster.nodes.map((node) => connect(cluster.url([node]))));
-    const spaces = clients.map((client) => client.space('default'));
+    await clients[0]?.admin.createSpace('spread', { spread: true });
+    const spaces = clients.map((client) => client.space('spread'));
     for (let each = 0; each < 40; each += 1) await spaces[each % 5]?.write([`tag-${each}`, each]);
     for (const space of spaces) t.is(await space.count([formal.string, formal.int]), 40);
     const replicas = async (): Promise<string> => {

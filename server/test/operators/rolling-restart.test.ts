@@ -10,7 +10,7 @@ import { connect } from '../patient-client.ts';
 test('a rolling restart that only waits for /readyz fails no call and loses no tuple', async (t) => {
   const logs = [1, 2, 3].map(() => new Heard());
   const servers = await ServerCluster.start(3, {
-    arguments: ['--listen-http', '127.0.0.1:0'],
+    arguments: ['--listen-http', '127.0.0.1:0', '--partitions', '3'],
     log: (node, text) => logs[node - 1]?.add(text),
   });
   t.teardown(() => servers.dispose());

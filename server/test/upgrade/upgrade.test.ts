@@ -44,7 +44,7 @@ function run(line: string, url: string): Promise<Ran> {
 /** Leaves data of the features that `fill` does not use. Returns an open claim. */
 async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
   const { admin } = client;
-  await admin.createSpace('together', { together: true });
+  await admin.createSpace('whole', { spread: false });
   await admin.changeAccess((access) => ({
     ...access,
     roles: [
@@ -52,7 +52,7 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
       { name: 'viewer', admin: false, grants: [{ rights: ['observe'], spaces: '*' }] },
     ],
   }));
-  await client.space('together').writeMany([
+  await client.space('whole').writeMany([
     ['order', 1],
     ['item', 1],
   ]);
