@@ -57,7 +57,9 @@ function messageOf(type: protobuf.Type): string[] {
   const rows = type.fieldsArray.map((field) =>
     row(`\`${field.name}\``, String(field.id), typeOf(field), comment(field)),
   );
-  const choices = type.oneofsArray.map((oneof) => {
+  // The parser gives each `optional` field a oneof of its own.
+  const oneofs = type.oneofsArray.filter(({ name }) => !name.startsWith('_'));
+  const choices = oneofs.map((oneof) => {
     const names = oneof.fieldsArray.map(({ name }) => `\`${name}\``).join(', ');
     return `\`${oneof.name}\`: ${comment(oneof)} Set at most one of ${names}.`;
   });
