@@ -1,3 +1,5 @@
+/** The settings and quotas of a space. Checks them, and converts them to the messages of the server and back. */
+
 import {
   decodeValue,
   durationMsMax,

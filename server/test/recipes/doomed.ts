@@ -1,7 +1,7 @@
 /** A process that runs programs until each has died at its moment. Then the test kills the process. */
 import { setTimeout as pause } from 'node:timers/promises';
 import { connect } from '@tuplet/client';
-import { type Part, Run } from './run.ts';
+import { type Part, ProgramRun } from './run.ts';
 
 /** The server returns the claims of the killed process after this time. */
 const sessionLeaseMs = 2_000;
@@ -14,7 +14,7 @@ process.on('uncaughtException', () => {});
 process.once('disconnect', () => process.exit());
 process.once('message', async (parts: Part[]) => {
   const client = await connect(server, { sessionLeaseMs });
-  const runs = parts.map((part) => new Run(part, client));
+  const runs = parts.map((part) => new ProgramRun(part, client));
   // A program that throws has died, too.
   const ended = Promise.allSettled(runs.map((run) => run.ended));
   await Promise.race([ended, pause(lifeMs)]);

@@ -8,7 +8,7 @@ import { repositoryRoot } from '../repository.ts';
 
 /** A program of a page. */
 export interface Program {
-  /** An async function in JavaScript, which gets the functions and globals of `Run`. */
+  /** An async function in JavaScript, which gets the functions and globals of `ProgramRun`. */
   readonly code: string;
   /** The line of the page for a position in the code, such as `12:3`. */
   readonly lineOf: (position: string) => number;

@@ -16,7 +16,7 @@ import test, { type ExecutionContext } from 'ava';
 import { type RealTimeNode, startRealTimeNode } from '../example.ts';
 import { repositoryRoot } from '../repository.ts';
 import { type Program, programOf, programsOf, tagOf } from './program.ts';
-import { type Deeds, type Part, Run } from './run.ts';
+import { type Deeds, type Part, ProgramRun } from './run.ts';
 
 /** What happens around a program that dies. */
 interface Scene {
@@ -35,14 +35,14 @@ interface Scene {
   /** Happens while the program is dead. */
   readonly meanwhile?: (world: World) => Promise<unknown>;
   /** Waits until the work is done, and checks the promise of the page. */
-  readonly check: (world: World, dead: Deeds, next: Run) => Promise<void>;
+  readonly check: (world: World, dead: Deeds, next: ProgramRun) => Promise<void>;
 }
 
 /** The surroundings of one program. */
 class World {
   readonly t: ExecutionContext;
   readonly part: Part;
-  readonly runs: Run[] = [];
+  readonly runs: ProgramRun[] = [];
 
   constructor(t: ExecutionContext, part: Part) {
     this.t = t;
@@ -53,8 +53,11 @@ class World {
   readonly space = (name = 'default'): Space => client.space(`${this.part.prefix}${name}`);
 
   /** Starts a program that does not die. Default: the one of the scene. */
-  readonly start = (args: readonly string[], { code }: Pick<Program, 'code'> = this.part): Run => {
-    const run = new Run({ ...this.part, code, args, diesAt: undefined }, client);
+  readonly start = (
+    args: readonly string[],
+    { code }: Pick<Program, 'code'> = this.part,
+  ): ProgramRun => {
+    const run = new ProgramRun({ ...this.part, code, args, diesAt: undefined }, client);
     this.runs.push(run);
     return run;
   };

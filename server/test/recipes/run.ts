@@ -39,7 +39,7 @@ const never = new Promise<never>(() => {});
 const require = createRequire(import.meta.url);
 
 /** A running program. */
-export class Run implements Deeds {
+export class ProgramRun implements Deeds {
   readonly lines: string[] = [];
   readonly moments: string[] = [];
   /** Resolves when the program has ended or died. Rejects if it throws. */
