@@ -30,7 +30,7 @@ function check(title: string, page: string, body: string, output: string): void 
   });
 }
 
-const [transfer, order, training, booking, ...others] = fragmentsOf('transactions');
+const [transfer, order, sale, training, booking, ...others] = fragmentsOf('transactions');
 const [reserve, restock] = fragmentsOf('workflow');
 
 test('each example of transactions.md is run', (t) => {
@@ -57,6 +57,21 @@ check(
   ${order}
   print([await space.take(['sold out', t.int]), await space.readMany(['ship', t.rest])]);`,
   '[["sold out",2],[["ship",1,"label 1"]]]',
+);
+
+check(
+  'concurrent sales add to a total, and none runs twice',
+  'transactions',
+  `const shop = client.space('default');
+  for (const tag of ['item', 'customer', 'revenue']) await shop.define(tag, { key: 1, unique: true });
+  await shop.writeMany([['item', 'tea', 250], ['customer', 'ann', 'Oslo'], ['revenue', 'tea', 0]]);
+  let runs = 0;
+  const space: Pick<typeof shop, 'transact'> = {
+    transact: (run) => shop.transact((tx) => { runs += 1; return run(tx); }),
+  };
+  await Promise.all(Array.from({ length: 10 }, async () => { ${sale} }));
+  print([runs, await shop.get('revenue', 'tea'), await shop.count(['invoice', 'ann', 'Oslo', 250])]);`,
+  '[10,["revenue","tea",2500],10]',
 );
 
 check(
