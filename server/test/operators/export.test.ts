@@ -47,7 +47,11 @@ test('imported tuples are exported as they were, whatever the partitions', async
   const [before, after] = [file, again].map((each) =>
     readFileSync(each, 'utf8').split('\n').sort(),
   );
-  t.deepEqual(after, before);
+  // The target already has the space `default`, which keeps its placement.
+  const expected = before?.map((line) =>
+    line.replace('"default","spread":false', '"default","spread":true'),
+  );
+  t.deepEqual(after, expected);
   await using other = await connect(to);
   t.false((await other.admin.describeSpace('more')).spread);
   await succeeds(t, 'export', `${file}-jobs`, 'job,1..3,...', '-s', from);
