@@ -13,7 +13,7 @@ import {
   type Value,
   type Writer,
 } from '@tuplet/proto';
-import { writeBytes, writeRun, writeString } from '../base/wire-fields.ts';
+import { writeBytes, writePresentNumber, writeRun, writeString } from '../base/wire-fields.ts';
 import { TemplateCache } from './templates.ts';
 
 /** Writes a reason of errors.json. */
@@ -44,6 +44,19 @@ export function readFieldPath(reader: Reader): FieldPath {
   const path = parseFieldPath(reader.string());
   if (path === undefined) throw malformed('a field path is invalid');
   return path;
+}
+
+/** A flag whose absence differs from false. Other flags are written only if they are true. */
+export type ExplicitFlag = boolean;
+
+export function writeExplicitFlag(writer: Writer, field: number, flag: ExplicitFlag): void {
+  writePresentNumber(writer, field, flag ? 1 : 0);
+}
+
+export function readExplicitFlag(reader: Reader): ExplicitFlag {
+  const number = reader.uint64();
+  if (number > 1) throw malformed('a flag has a value other than 0 or 1');
+  return number === 1;
 }
 
 /** Bytes as a Latin-1 string, which needs a fifth of the memory of a short Uint8Array. */
