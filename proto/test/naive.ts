@@ -5,10 +5,10 @@ import {
   Timestamp,
   type Value,
 } from '../src/index.ts';
-import { compareValues, equalValues } from './oracle.ts';
+import { compareValues } from './oracle.ts';
 
 /**
- * Keys, H, slots and pinning said a second time, from the words of proto/vectors/README.md, over
+ * Keys, H, slots and key hashes said a second time, from the words of proto/vectors/README.md, over
  * decoded values, with BigInt and arrays: what the vectors are checked by.
  */
 
@@ -104,35 +104,41 @@ export function naiveHash(bytes: readonly number[]): bigint {
   return (pick(h, 1) << 32n) | pick(h, 0);
 }
 
-/** The slot of all tuples of a space that keeps them together. */
-export function naiveOnlySlot(name: string): number {
-  return Number(naiveHash([...naiveKey(name), 0, 0]) % 4_096n);
+/** A space, in the words of the vectors. */
+export interface NaiveSpace {
+  readonly routingName: string;
+  readonly spread: boolean;
 }
 
-/** The slot of a tuple. */
-export function naiveSlot(
-  name: string,
-  tagGroups: readonly (readonly Value[])[],
-  fields: readonly Value[],
-): number {
-  const tag = fields[0] ?? null;
-  const [first = tag] = tagGroups.find((tags) => tags.some((each) => equalValues(each, tag))) ?? [];
-  return Number(naiveHash([...naiveKey(name), ...naiveKey(first), 0, 0]) % 4_096n);
+/** The slot of a tag. */
+export function naiveSlot({ routingName, spread }: NaiveSpace, tag: Value): number {
+  const ofTag = naiveHash([...naiveKey(routingName), ...naiveKey(tag), 0, 0]);
+  const block = naiveHash([...naiveKey(routingName), 0, 0]) % 64n;
+  return Number(spread ? ofTag % 4_096n : 64n * block + (ofTag % 64n));
 }
 
-/** Where a template can match, in the words of the vectors. */
-export function naiveSlots(
-  name: string,
-  tagGroups: readonly (readonly Value[])[],
-  template: TemplateSpec,
-): { readonly pinned: boolean; readonly slots: readonly number[] | 'all' } {
+/** Where a template can match. */
+export function naiveSlots(space: NaiveSpace, template: TemplateSpec): readonly number[] | 'all' {
   const slots = new Set<number>();
   for (const { matchers } of template) {
     const tags = named(matchers[0]);
-    if (tags.length === 0) return { pinned: false, slots: 'all' };
-    for (const tag of tags) slots.add(naiveSlot(name, tagGroups, [tag]));
+    if (tags.length === 0) return 'all';
+    for (const tag of tags) slots.add(naiveSlot(space, tag));
   }
-  return { pinned: slots.size === 1, slots: [...slots].sort((a, b) => a - b) };
+  return [...slots].sort((a, b) => a - b);
+}
+
+/** The hash of a tuple's key, whose fields have these paths. */
+export function naiveKeyHash(key: readonly string[], tuple: readonly Value[]): number {
+  const encodings = key.map((path) => {
+    const [field, ...names] = path.split('.');
+    let value = tuple[Number(field)];
+    for (const name of names) value = value instanceof Map ? value.get(name) : undefined;
+    return value === undefined ? [0] : naiveKey(value);
+  });
+  const bits = (fields: number, mask: bigint): bigint =>
+    naiveHash(encodings.slice(0, fields).flat()) & mask;
+  return Number(bits(1, 0xfff0_0000n) | bits(2, 0x000f_f000n) | bits(key.length, 0x0000_0fffn));
 }
 
 function named(matcher: MatcherSpec | undefined): readonly Value[] {

@@ -462,9 +462,11 @@ function match() {
   return cases;
 }
 
-const plain = { routingName: 'default', tagGroups: [] };
-const grouped = { routingName: 'shop', tagGroups: [['other', 1, 'job']] };
-const together = { routingName: 'shop', tagGroups: [], together: true };
+const spaces = [
+  { routingName: 'default', spread: false },
+  { routingName: 'shop', spread: false },
+  { routingName: 'default', spread: true },
+];
 const routedTuples = [
   ['job'],
   ['job', 0],
@@ -516,31 +518,46 @@ const routedTemplates = [
 
 function routing() {
   const cases = [];
-  for (const { tagGroups, ...space } of [plain, grouped, together]) {
-    const groups = tagGroups.map((tags) => ({ tags }));
-    const router = new proto.Routing(space.routingName, groups, space.together);
-    const base = { ...space, tagGroups: tagGroups.map((tags) => tags.map(valueToJson)) };
+  for (const space of spaces) {
+    const router = new proto.Routing(space.routingName, space.spread);
     for (const tuple of routedTuples) {
       const encoded = proto.encodeTuple(tuple);
       const slot = router.slotOfTuple(encoded, new proto.FieldOffsets().scan(encoded));
       const partitions = Object.fromEntries(
-        [16, 256].map((count) => [count, proto.initialPartitionOf(slot, count) - 1]),
+        [3, 16].map((count) => [count, proto.initialPartitionOf(slot, count) - 1]),
       );
-      cases.push({ ...base, tuple: tupleToJson(tuple), slot, partitions });
+      cases.push({ ...space, tuple: tupleToJson(tuple), slot, partitions });
     }
     for (const template of routedTemplates) {
-      const result = router.slotsOfTemplate(proto.compileTemplate(proto.encodeTemplate(template)));
-      const slots =
-        result.kind === 'all' ? 'all' : result.kind === 'pinned' ? [result.slot] : result.slots;
-      cases.push({
-        ...base,
-        template: templateToJson(template),
-        pinned: result.kind === 'pinned',
-        slots,
-      });
+      const slots = router.slotsOfTemplate(proto.compileTemplate(proto.encodeTemplate(template)));
+      cases.push({ ...space, template: templateToJson(template), slots: slots ?? 'all' });
     }
   }
   return cases;
+}
+
+function keyHash() {
+  const keys = [['1'], ['1', '2'], ['2', '1'], ['1', '2', '3'], ['1', '2', '3', '4'], ['1.a', '2']];
+  const tuples = [
+    ['job'],
+    ['job', 1],
+    ['other', float(1)],
+    ['job', 1, 2],
+    ['job', 1, 3],
+    ['job', 1, 2, 3, 4],
+    ['job', 1, 2, 3, 5],
+    ['job', 'ann', null, bytes(0), at(0n)],
+    ['job', record({ a: 1 }), 2],
+    ['job', record({ b: 1 }), [2]],
+  ];
+  return keys.flatMap((key) => {
+    const hasher = new proto.KeyHasher(key.map(proto.parseFieldPath));
+    return tuples.map((tuple) => {
+      const encoded = proto.encodeTuple(tuple);
+      const hash = hasher.hashTuple(encoded, new proto.FieldOffsets().scan(encoded));
+      return { key, tuple: tupleToJson(tuple), hash };
+    });
+  });
 }
 
 let total = 0;
@@ -553,6 +570,7 @@ for (const [name, cases] of Object.entries({
   hash,
   match,
   routing,
+  'key-hash': keyHash,
 })) {
   const rows = cases();
   total += rows.length;

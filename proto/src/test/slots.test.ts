@@ -2,6 +2,8 @@ import test from 'ava';
 import fc from 'fast-check';
 import { small, smallTuple, template } from '../../test/arbitrary.ts';
 import {
+  blockCount,
+  blockSlots,
   compileTemplate,
   encodeTemplate,
   encodeTuple,
@@ -20,7 +22,7 @@ import {
   type Value,
 } from '../index.ts';
 
-const routing = new Routing('jobs', [{ tags: ['a', 1] }]);
+const routing = new Routing('jobs', true);
 const offsets = new FieldOffsets();
 
 function slotOf(fields: readonly Value[], by: Routing = routing): number {
@@ -46,37 +48,40 @@ function plainSlot(name: string, tag: Value): number {
   return Number(hash64(Uint8Array.from(input)) % 4_096n);
 }
 
-test('§6 the tag alone determines the slot, and equal tags share it [6.1]', (t) => {
+test('§6 the tag alone determines the slot, and equal tags share it [6.1, 6.13]', (t) => {
   t.is(slotOf(['b', 1]), plainSlot('jobs', 'b'));
   t.is(slotOf(['b', 1]), slotOf(['b', 2, 3]));
   t.is(slotOf([2, 'x']), slotOf([new Float(2)]));
 });
 
-test('§6 the tags of a group have the slot of the first one [6.13]', (t) => {
-  for (const tag of ['a', 1, new Float(1)]) t.is(slotOf([tag]), plainSlot('jobs', 'a'));
+test('§6 the tags of a space that is not spread use all slots of one block [6.1]', (t) => {
+  const plain = new Routing('jobs', false);
+  const slots = new Set(Array.from({ length: 1_000 }, (_, i) => slotOf([`tag-${i}`], plain)));
+  t.is(slots.size, blockSlots);
+  t.is(new Set([...slots].map((slot) => Math.floor(slot / blockSlots))).size, 1);
 });
 
 test('§6 the routing name determines the slots [6.5]', (t) => {
   const tags = Array.from({ length: 50 }, (_, i) => [`tag-${i}`]);
   const here = tags.map((tag) => slotOf(tag));
   t.deepEqual(
-    tags.map((tag) => slotOf(tag, new Routing('jobs', []))),
+    tags.map((tag) => slotOf(tag, new Routing('jobs', true))),
     here,
   );
   t.notDeepEqual(
-    tags.map((tag) => slotOf(tag, new Routing('other', []))),
+    tags.map((tag) => slotOf(tag, new Routing('other', true))),
     here,
   );
 });
 
-test('§6 a template is pinned if its tag is an actual value, or an `in` with one value [6.8]', (t) => {
-  const pinned = { kind: 'pinned', slot: slotOf(['a', 5]) } as const;
-  t.deepEqual(slotsOf([{ matchers: [actual('a'), actual(5)], rest: true }]), pinned);
+test('§6 a template has one slot if its tag is an actual value, or an `in` with one value [6.8]', (t) => {
+  const slots = [slotOf(['a'])];
+  t.deepEqual(slotsOf([{ matchers: [actual('a'), actual(5)], rest: true }]), slots);
   const one: MatcherSpec = { kind: 'any-of', values: [1, new Float(1)] };
-  t.deepEqual(slotsOf([{ matchers: [one] }]), pinned);
+  t.deepEqual(slotsOf([{ matchers: [one] }]), [slotOf([1])]);
 });
 
-test('§6 not, range, prefix, any and formal matchers never pin [6.8]', (t) => {
+test('§6 not, range, prefix, any and formal matchers name no slot [6.8]', (t) => {
   const open: readonly MatcherSpec[] = [
     any,
     { kind: 'formal', formal: Kind.NULL },
@@ -85,34 +90,20 @@ test('§6 not, range, prefix, any and formal matchers never pin [6.8]', (t) => {
     { kind: 'prefix', prefix: 'x' },
   ];
   for (const matcher of open) {
-    t.deepEqual(slotsOf([{ matchers: [matcher] }]), { kind: 'all' });
+    t.deepEqual(slotsOf([{ matchers: [matcher] }]), undefined);
   }
-  t.deepEqual(slotsOf([{ matchers: [], rest: true }]), { kind: 'all' });
+  t.deepEqual(slotsOf([{ matchers: [], rest: true }]), undefined);
 });
 
-test('§6 alternatives pin only if all give the same slot [6.8]', (t) => {
+test('§6 a template has the slots of all its alternatives [6.8]', (t) => {
   const a = { matchers: [actual('a'), actual(5)] };
   const twice = slotsOf([a, { ...a, rest: true }]);
-  t.deepEqual(twice, { kind: 'pinned', slot: slotOf(['a', 5]) });
+  t.deepEqual(twice, [slotOf(['a'])]);
   const slots = [slotOf(['a', 5]), slotOf(['b'])].sort((x, y) => x - y);
-  t.deepEqual(slotsOf([a, { matchers: [actual('b')] }]), { kind: 'slots', slots });
+  t.deepEqual(slotsOf([a, { matchers: [actual('b')] }]), slots);
   const tags: MatcherSpec = { kind: 'any-of', values: ['b', 'c'] };
   const both = [slotOf(['b']), slotOf(['c'])].sort((x, y) => x - y);
-  t.deepEqual(slotsOf([{ matchers: [tags] }]), { kind: 'slots', slots: both });
-});
-
-test('§6 alternatives with different tags pin if their tags share a slot [6.8]', (t) => {
-  const bySlot = new Map<number, string>();
-  let found: readonly [string, string] | undefined;
-  for (let i = 0; found === undefined && i < 1_000; i += 1) {
-    const slot = slotOf([`t${i}`]);
-    const other = bySlot.get(slot);
-    if (other !== undefined) found = [other, `t${i}`];
-    bySlot.set(slot, `t${i}`);
-  }
-  if (found === undefined) return t.fail('no two of 1,000 tags share a slot');
-  const tags: MatcherSpec = { kind: 'any-of', values: found };
-  t.deepEqual(slotsOf([{ matchers: [tags] }]), { kind: 'pinned', slot: slotOf([found[0]]) });
+  t.deepEqual(slotsOf([{ matchers: [tags] }]), both);
 });
 
 test("§6 a matching tuple is always in one of the template's slots [6.11]", (t) => {
@@ -131,16 +122,15 @@ test("§6 a matching tuple is always in one of the template's slots [6.11]", (t)
       if (!matchTuple(ready, bytes, offsets.scan(bytes))) return true;
       matched += 1;
       const slot = routing.slotOfTuple(bytes, offsets);
-      if (slots.kind === 'pinned') return slots.slot === slot;
-      return slots.kind === 'all' || slots.slots.includes(slot);
+      return slots?.includes(slot) ?? true;
     });
   });
   fc.assert(property, { numRuns: 4_000 });
   t.true(matched > 1_000, `only ${matched} tuples matched`);
 });
 
-test('§6 partitions own equal blocks of slots [6.6]', (t) => {
-  for (const partitions of [1, 3, 16, 256]) {
+test('§6 partitions own about equal numbers of whole blocks [6.6]', (t) => {
+  for (const partitions of [1, 3, 16, blockCount]) {
     const counts = Array.from({ length: partitions }, () => 0);
     let last = 1;
     for (let slot = 0; slot < limits.slotCount; slot += 1) {
@@ -149,6 +139,7 @@ test('§6 partitions own equal blocks of slots [6.6]', (t) => {
       counts[partition - 1] = (counts[partition - 1] ?? 0) + 1;
       last = partition;
     }
-    t.true(Math.max(...counts) - Math.min(...counts) <= 1);
+    t.true(Math.max(...counts) - Math.min(...counts) <= blockSlots);
+    t.true(counts.every((count) => count > 0 && count % blockSlots === 0));
   }
 });

@@ -12,7 +12,7 @@ import {
   valueFromJson,
   valueToJson,
 } from '../../test/json.ts';
-import { naiveHash, naiveKey, naiveOnlySlot, naiveSlot, naiveSlots } from '../../test/naive.ts';
+import { naiveHash, naiveKey, naiveKeyHash, naiveSlot, naiveSlots } from '../../test/naive.ts';
 import { compareValues, templateMatches } from '../../test/oracle.ts';
 import { home, runtime } from '../../test/runtime.ts';
 import {
@@ -23,7 +23,6 @@ import {
   errorRows,
   isProblem,
   Timestamp,
-  type Value,
 } from '../index.ts';
 
 type Case = { readonly [key: string]: Json };
@@ -34,7 +33,17 @@ function casesOf(name: string): readonly Case[] {
   return rows;
 }
 
-const names = ['stored', 'canonical', 'rejected', 'key', 'order', 'hash', 'match', 'routing'];
+const names = [
+  'stored',
+  'canonical',
+  'rejected',
+  'key',
+  'order',
+  'hash',
+  'match',
+  'routing',
+  'key-hash',
+];
 const hex = (bytes: Uint8Array | readonly number[]): string => Buffer.from(bytes).toString('hex');
 const unhex = (text: Json | undefined): Uint8Array =>
   Uint8Array.from(Buffer.from(String(text), 'hex'));
@@ -150,31 +159,21 @@ test('§2 matches equal those of the reference matcher', (t) => {
   t.true(matches > rows.length / 4 && matches < (rows.length * 3) / 4);
 });
 
-function groupsOf(row: Case): readonly (readonly Value[])[] {
-  return (part(row, 'tagGroups') as readonly Case[][]).map((tags) => tags.map(valueFromJson));
-}
-
-test('§6 slots and pinning equal those of a second implementation [6.1, 6.8, 6.13, 6.14]', (t) => {
+test('§6 slots equal those of a second implementation [6.1, 6.6, 6.13]', (t) => {
   for (const row of casesOf('routing')) {
-    const name = text(row, 'routingName');
-    if ('together' in row) {
-      const slot = naiveOnlySlot(name);
-      if ('tuple' in row) t.is(part(row, 'slot') as number, slot);
-      else t.like(row, { pinned: true, slots: [slot] });
-      continue;
-    }
+    const space = { routingName: text(row, 'routingName'), spread: part(row, 'spread') === true };
     if ('tuple' in row) {
-      const slot = naiveSlot(name, groupsOf(row), tupleFromJson(part(row, 'tuple')));
-      t.is(slot, part(row, 'slot') as number);
-      t.deepEqual(part(row, 'partitions'), { 16: slot >> 8, 256: slot >> 4 });
-      continue;
-    }
-    const template = templateFromJson(part(row, 'template'));
-    const { pinned, slots } = naiveSlots(name, groupsOf(row), template);
-    t.deepEqual(
-      { pinned, slots },
-      { pinned: part(row, 'pinned') === true, slots: part(row, 'slots') as number[] | 'all' },
-    );
+      const slot = naiveSlot(space, tupleFromJson(part(row, 'tuple'))[0] ?? null);
+      const partitions = { 3: Math.floor((3 * (slot >> 6)) / 64), 16: slot >> 8 };
+      t.like(row, { slot, partitions });
+    } else t.like(row, { slots: naiveSlots(space, templateFromJson(part(row, 'template'))) });
+  }
+});
+
+test('§6 the hashes of keys equal those of a second implementation [6.17]', (t) => {
+  for (const row of casesOf('key-hash')) {
+    const hash = naiveKeyHash(part(row, 'key') as string[], tupleFromJson(part(row, 'tuple')));
+    t.like(row, { hash });
   }
 });
 
