@@ -250,9 +250,8 @@ export class SimClient {
   #placementOf(name: string): Placement | undefined {
     const space = allSpaces.find((each) => each.name === name);
     if (space === undefined || this.#partitions === 0) return undefined;
-    return new Placement(
-      new Layout({ id: 0, routing: new Routing(space.like ?? name) }, this.#partitions, []),
-    );
+    const routing = new Routing(space.like ?? name, this.#partitions > 1);
+    return new Placement(new Layout({ id: 0, routing }, this.#partitions, []));
   }
 
   /** The session lasts as long as its claims, unless it is lost. */

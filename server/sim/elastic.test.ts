@@ -45,7 +45,8 @@ class Life {
       .placements()
       .map(({ group, replicas }) => [group, replicas[0]?.node as NodeId]),
   );
-  readonly #work = new Map<PartitionId, number>();
+  /** How long each partition has kept its leader busy. */
+  readonly #ledMs = new Map<PartitionId, number>();
   readonly #busyMs = new Map<NodeId, number>();
   readonly #watch: LoadWatch;
 
@@ -115,7 +116,10 @@ class Life {
     const shares = new Map([...this.cluster.alive].map((node) => [node, 0]));
     for (const [partition, [from, to]] of this.#ranges()) {
       const perS = (workPerS * (to - from)) / hashes;
-      this.#work.set(partition, (this.#work.get(partition) ?? 0) + (perS * roundMs) / 1_000);
+      this.#ledMs.set(
+        partition,
+        (this.#ledMs.get(partition) ?? 0) + (perS * roundMs) / capacityPerS,
+      );
       for (const { node } of this.cluster.map.placement(partition)?.replicas ?? []) {
         const cost = this.#leaders.get(partition) === node ? 1 : followerShare;
         shares.set(node, (shares.get(node) ?? 0) + (cost * perS) / capacityPerS);
@@ -137,8 +141,9 @@ class Life {
     ranges.set(initialPartitionOf(this.#slot, 4) as PartitionId, [0, hashes]);
     for (const { parent, child, cut } of this.cluster.map.lineage.splits) {
       const [from = 0, to = 0] = ranges.get(parent) ?? [];
-      if (cut.keys?.space !== space) continue;
-      ranges.set(parent, [from, cut.keys.hash]).set(child, [cut.keys.hash, to]);
+      const [moved] = cut.tags ?? [];
+      if (moved?.space !== space) continue;
+      ranges.set(parent, [from, moved.hash]).set(child, [moved.hash, to]);
     }
     return ranges;
   }
@@ -148,7 +153,7 @@ class Life {
     if (from === undefined || to === undefined) return undefined;
     const hash = Math.floor(to - ((to - from) * percent) / 100);
     const keys = { space: this.#queue.space, tags: ['job'], key: fieldPaths.slice(1, 2), hash };
-    return { slot: this.#slot, keys };
+    return { slot: 0 as Slot, tags: [{ ...keys, slot: this.#slot }] };
   }
 
   #status(node: NodeId): NodeStatus {
@@ -159,7 +164,7 @@ class Life {
         term: 1,
         bytes: 1_000,
         isSmall: true,
-        work: this.#work.get(group),
+        busyMs: this.#ledMs.get(group),
       }));
     const health = { busyMs: this.#busyMs.get(node) ?? 0, memoryUsedBytes: 0, memoryLimitBytes: 0 };
     return { groups, health } as unknown as NodeStatus;
@@ -181,7 +186,7 @@ class Life {
     const split = cut && { ...entry, parent, child, cut, index };
     this.#apply({ kind: 'end-change', attempt, split, merge });
     this.#leaders.set(child, this.#leaders.get(parent) as NodeId);
-    this.#work.delete(child);
+    this.#ledMs.delete(child);
     this.changes += 1;
   }
 

@@ -233,13 +233,8 @@ export class HostWorld extends DiskWorld {
     name: string,
     settings: Partial<SpaceSettings> = {},
   ): Promise<MapOutcome> {
-    const unset = {
-      like: undefined,
-      failuresMax: undefined,
-      quotas: undefined,
-      together: undefined,
-    };
-    const whole = { tagGroups: [], tupleBytesMax: 1_048_576, ...unset, ...settings };
+    const unset = { like: undefined, failuresMax: undefined, quotas: undefined };
+    const whole = { tupleBytesMax: 1_048_576, ...unset, ...settings };
     return await this.time.until(
       new Promise((resolve) =>
         host.map.change({ kind: 'create-space', name, settings: whole }, resolve),

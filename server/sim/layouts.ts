@@ -26,7 +26,8 @@ export class Layouts {
 
   /** Whether the keys of a tag were ever in several partitions. */
   hasSpread(tag: string): boolean {
-    return this.#seen.some(({ splits }) => splits.some(({ cut }) => cut.keys?.tags.includes(tag)));
+    const cuts = this.#seen.flatMap(({ splits }) => splits.flatMap(({ cut }) => cut.tags ?? []));
+    return cuts.some(({ tags, hash }) => hash > 0 && tags.includes(tag));
   }
 
   /** Finds the homes of these tuples. `map` is the last one. */

@@ -36,9 +36,8 @@ function forgottenJobs(seen: Seen, { jobs, tuples }: PartitionState): readonly n
     const asked = seen.partitions.filter((each) => seen.stateOfPartition(each).waits.get(key));
     // After `tx.retry`, a job only watches its reads.
     if (wait.need === undefined) return asked.length > 0 ? [] : key.tuple;
-    const { partitions = seen.partitions } = layoutOf(space, seen.map.lineage).placeOfTemplate(
-      templateOf(wait.need),
-    );
+    const layout = layoutOf(space, seen.map.lineage);
+    const partitions = layout.partitionsOfTemplate(templateOf(wait.need)) ?? seen.partitions;
     return partitions.every((each) => asked.some((other) => other === each)) ? [] : key.tuple;
   });
 }

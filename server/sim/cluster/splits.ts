@@ -10,6 +10,7 @@ import type { PartitionHost } from '../../src/node/host/partition-host.ts';
 import { RoutedSpace } from '../../src/node/router/routing.ts';
 import type { PlanSplit } from '../../src/schema/gen/coordination.ts';
 import type { Cut, Split } from '../../src/schema/gen/map.ts';
+import { cutKinds, kindsOfCut, wholeTagsCut } from '../../test/layout/cuts.ts';
 import { Prng } from '../../test/prng.ts';
 import type { SimGateway } from '../gateway.ts';
 import type { ClusterNode } from '../partition/cluster-node.ts';
@@ -35,6 +36,10 @@ const keyedTags = [
 export const splitPaths: readonly string[] = [
   'a partition has split',
   'a split was between slots',
+  ...cutKinds.flatMap((kind) => [
+    `a split has ${kind}`,
+    `a merge has undone a split that has ${kind}`,
+  ]),
   ...['plain', 'jobs', 'bank', 'shop', 'pipelines', 'work', 'keyed', 'payouts'].map(
     (name) => `a split was between keys of ${name}`,
   ),
@@ -84,6 +89,8 @@ export class Splits {
   #aim: { step: Step; readonly change: Change } | undefined;
   /** The splits that were published, by layout. */
   readonly #splits = new Map<number, Split>();
+  /** What `kindsOfCut` says about each of them. */
+  readonly #kinds = new Map<number, readonly string[]>();
   readonly #plans: Plan[] = [];
 
   constructor(world: ClusterWorld, cluster: MeshCluster, gateways: () => readonly SimGateway[]) {
@@ -139,10 +146,17 @@ export class Splits {
       record.say('liveness', `partition ${map.pendingChange.parent} never ends its split or merge`);
     this.#learn(map);
     const children = new Set<PartitionId>();
-    for (const { cut, child } of this.#splits.values()) {
-      const name = cut.keys && map.spaceById(cut.keys.space)?.name;
+    for (const { cut, child, layout } of this.#splits.values()) {
+      const [first] = cut.tags ?? [];
       record.count('a partition has split');
-      record.count(`a split was between ${name === undefined ? 'slots' : `keys of ${name}`}`);
+      if (first === undefined) record.count('a split was between slots');
+      else if (first.hash > 0)
+        record.count(`a split was between keys of ${map.spaceById(first.space)?.name}`);
+      const isUndone = !map.lineage.splits.some((each) => each.layout === layout);
+      for (const kind of this.#kinds.get(layout) ?? []) {
+        record.count(`a split has ${kind}`);
+        if (isUndone) record.count(`a merge has undone a split that has ${kind}`);
+      }
       if (children.has(child)) record.count('the number of a partition was used again');
       children.add(child);
     }
@@ -153,6 +167,9 @@ export class Splits {
   #learn({ lineage }: ClusterMap): void {
     for (const split of [...lineage.splits, ...lineage.merges.map(({ split }) => split)])
       this.#splits.set(split.layout, split);
+    for (const [at, { layout, cut }] of lineage.splits.entries())
+      if (!this.#kinds.has(layout))
+        this.#kinds.set(layout, kindsOfCut(cut, lineage.splits.slice(0, at)));
   }
 
   #define(): void {
@@ -197,14 +214,16 @@ export class Splits {
     if (plan === undefined) return undefined;
     const { parent, cut } = plan;
     this.#cluster.meshOf(node)?.change({ kind: 'begin-split', parent, cut }, ({ kind }) => {
-      this.#world.record.note(`split ${parent} at ${cut.slot} ${cut.keys?.hash} ${kind}`);
+      this.#world.record.note(
+        `split ${parent} at ${cut.slot} ${cut.tags?.map(({ tags, hash }) => `${tags} ${hash}`)} ${kind}`,
+      );
     });
     const child = partitionIds(groups.length + 1).find((each) => !groups.includes(each));
     return child && { kind: 'split', parent, child, layout: layout + 1 };
   }
 
   #plan({ partitions, initialPartitions }: Lineage): Plan | undefined {
-    // Children by key have only one tag, so the initial partitions have more to divide.
+    // Children often have only one tag, so the initial partitions have more to divide.
     const parent = this.#random.pick(
       this.#random.pick([partitionIds(initialPartitions), partitions]),
     );
@@ -242,12 +261,14 @@ export class Splits {
   /** A cut that the leader plans. Some are moved, so that they separate few tuples, or none. */
   #cutOf(host: PartitionHost, partition: PartitionId): Cut | undefined {
     const random = this.#random;
-    const { definitions, family } = host.stateOfPartition(partition);
+    const state = host.stateOfPartition(partition);
+    const { definitions, family } = state;
     const percent = random.between(20, 80);
     const plan = (only: PlanSplit['only']): Cut | undefined =>
       host.planSplit({ kind: 'plan-split', partition, only, byLoad: random.chance(1, 3), percent })
         ?.cut;
     const { cluster } = host.map;
+    if (random.chance(1, 4)) return wholeTagsCut(state, (count) => random.below(count));
     // A partition also has the definitions of tags that have moved away.
     const cuts = definitions.all().flatMap(
       ({
@@ -263,9 +284,11 @@ export class Splits {
       },
     );
     const cut = cuts.length > 0 && random.chance(1, 2) ? random.pick(cuts) : plan(undefined);
-    if (cut?.keys === undefined || random.chance(2, 3)) return cut;
-    const [from, to] = family.hashesOf(cut.keys.space, cut.keys.tags[0] ?? null);
+    const [first] = cut?.tags ?? [];
+    if (cut?.tags === undefined || !first?.hash || random.chance(2, 3)) return cut;
+    const { from = 0, to = 0 } =
+      family.hashesOf(first.space, first.slot, first.tags[0] ?? null) ?? {};
     const hash = from + 1 + Math.floor(((to - from - 1) * percent) / 100);
-    return { ...cut, keys: { ...cut.keys, hash } };
+    return { ...cut, tags: cut.tags.map((each) => ({ ...each, hash })) };
   }
 }

@@ -205,8 +205,8 @@ export const clusterMutants: readonly Mutant[] = [
   one(
     'a leader answers reads without confirming its leadership',
     group,
-    'this.#indexRequests.add(answer);\n        this.replica.confirm(() => {\n            if (this.#indexRequests.delete(answer))\n                answer(index);\n        });',
-    'answer(index);',
+    'this.replica.confirm(() => settle(index));',
+    'settle(index);',
   ),
   one(
     'a joining node bootstraps its own partitions',
@@ -229,7 +229,7 @@ export const clusterMutants: readonly Mutant[] = [
   one(
     'a resent change of the spaces is made again',
     clusterMap,
-    'this.#resultOf(command) ?? this.#change(command)',
+    'this.#results.of(command) ?? this.#change(command)',
     'this.#change(command)',
   ),
   one(

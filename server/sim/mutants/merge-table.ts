@@ -33,7 +33,7 @@ export const mergeMutants: readonly Mutant[] = [
     one(
       'Y1: a partition splits off what it no longer has',
       `${cluster}/cluster-map.js`,
-      'this.#lineage.partitionAt(cut) !== parent',
+      '!this.#lineage.hasTuplesOf(parent, cut)',
       'false',
     ),
     one(

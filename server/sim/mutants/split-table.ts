@@ -123,8 +123,8 @@ export const splitMutants: readonly Mutant[] = [
   one(
     'a parent keeps the delivered tuples that belong to its child',
     forward,
-    'const tuples = movedBy(cut, staying);',
-    'const tuples = new Set();',
+    'compiled.moves(space, slot, bytes, offsets.scan(bytes))',
+    'false',
   ),
   // Y8
   tested(

@@ -60,7 +60,7 @@ export class Keyed {
     if (map === undefined) return false;
     if (map.cluster.space(space.name) === undefined) {
       const sizes = { tupleBytesMax: 65_536, failuresMax: 3, quotas: undefined };
-      const settings = { tagGroups: [{ tags: jobTags }], like: undefined, ...sizes };
+      const settings = { isSpread: false, like: undefined, ...sizes };
       map.change({ kind: 'create-space', name: space.name, settings }, () => undefined);
       return false;
     }

@@ -87,8 +87,7 @@ export function shopSettingsOf({ hasHistory, isTight }: ShopOptions): SpaceSetti
     ...(hasHistory && { keepDoneMs: isTight ? 3_000 : 30 * 86_400_000 }),
     ...(isTight && { readerBytesMax: 2 ** 16 }),
   };
-  const tagGroups = [{ tags: ['mail', 'text'] }];
-  return { tagGroups, like: undefined, tupleBytesMax: 65_536, failuresMax, quotas };
+  return { isSpread: false, like: undefined, tupleBytesMax: 65_536, failuresMax, quotas };
 }
 
 /** What runs with a shop must reach. */

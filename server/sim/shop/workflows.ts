@@ -43,7 +43,7 @@ export class Workflows {
   readonly #clients: ShopClients;
   readonly #random: Prng;
   readonly #books = new WorkflowBooks();
-  /** Whether each tag has its own slot, so that waits and sweeps cross partitions without a split. */
+  /** Whether the space is spread, so that waits and sweeps cross partitions without a split. */
   readonly #areTagsApart: boolean;
   #numbers = 0;
 
@@ -62,9 +62,8 @@ export class Workflows {
       this.#place.tap.learn(map.cluster);
       return true;
     }
-    const tagGroups = this.#areTagsApart ? [] : [{ tags: ['flow', 'rush', 'signal'] }];
     const sizes = { tupleBytesMax: 65_536, failuresMax: 3 };
-    const settings = { tagGroups, like: undefined, ...sizes };
+    const settings = { isSpread: this.#areTagsApart, like: undefined, ...sizes };
     map?.change({ kind: 'create-space', name: space.name, settings }, () => undefined);
     return false;
   }

@@ -31,7 +31,7 @@ test.serial(
     await withThree(async (_cluster, clients) => {
       for (const [at, client] of clients.entries()) {
         const name = `made-at-${at}`;
-        await client.admin.createSpace(name, { together: [['tag-0', 'tag-1']] });
+        await client.admin.createSpace(name, { spread: true });
         const own = client.space(name);
         for (let each = 0; each < 20; each += 1) await own.write([`tag-${each}`, each]);
         const { id } = await client.admin.describeSpace(name);

@@ -797,7 +797,7 @@ test('results in other partitions are there at once, and are written once, even 
 test('results in the partition of the claim are in the log entry of its end [15.8]', async (t) => {
   const house = await startHouse(t);
   const { bare, client, space } = house;
-  await client.admin.createSpace('shop', { together: true });
+  await client.admin.createSpace('shop', { spread: false });
   const events = ['jobs', 'shop'].map((name) =>
     bare.notify({
       space: name,

@@ -147,7 +147,7 @@ test('a worker gets events as jobs, and one that keeps failing no longer blocks 
 });
 
 test('events are no ordinary tuples: they cause no events, and clients cannot write them or take them by mistake [12.5]', async (t) => {
-  const { client, space } = await startHouse(t, { partitions: 4 });
+  const { space } = await startHouse(t, { partitions: 4 });
   await space.readers.create('billing');
   await write(space, 1);
   await space.readIfExists(events);
@@ -160,9 +160,6 @@ test('events are no ordinary tuples: they cause no events, and clients cannot wr
     message: /write events/,
   });
   await t.throwsAsync(space.define('tuplet/event', { key: 2 }), {
-    message: /belongs to the servers/,
-  });
-  await t.throwsAsync(client.admin.createSpace('other', { together: [['a', 'tuplet/event']] }), {
     message: /belongs to the servers/,
   });
 });
@@ -193,7 +190,7 @@ test('the job of an event says the same as `notify`, also for a tuple that is ne
 
 test('neither large events nor those of other tags make a reader overflow [12.6]', async (t) => {
   const { client } = await startHouse(t, { partitions: 2 });
-  await client.admin.createSpace('shop', { together: true, maxReaderBytes: 2 ** 16 });
+  await client.admin.createSpace('shop', { spread: false, maxReaderBytes: 2 ** 16 });
   const space = client.space('shop');
   await space.readers.create('billing', ['order', f.rest]);
   const photo = new Uint8Array(100_000);

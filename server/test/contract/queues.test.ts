@@ -234,7 +234,7 @@ test('jobs that no worker matches do not keep a limit from the others [7.8]', as
 
 test('a take of several tags mixes a queue with plain tuples by age [3.24, 7.8]', async (t) => {
   const { client } = await startHouse(t);
-  await client.admin.createSpace('mixed', { together: true });
+  await client.admin.createSpace('mixed', { spread: false });
   const space = client.space('mixed');
   await space.define('job', { concurrency: { total: 2 } });
   await space.writeMany([
@@ -331,13 +331,15 @@ test('statistics count the jobs that are held back as queued [3.16]', async (t) 
   await eventuallyLike(t, read, { ...counts, tags: [counts] });
 });
 
-test('tags that are together can share a definition [7.13]', async (t) => {
-  const { client, space: apart } = await startHouse(t);
+test('tags can share a definition, unless their space is spread [7.13]', async (t) => {
+  const { client } = await startHouse(t);
+  await client.admin.createSpace('apart', { spread: true });
+  const apart = client.space('apart');
   const definition = { key: 1, concurrency: { perKey: 1 } };
   await t.throwsAsync(apart.define(['mail', 'sms'], definition), {
-    message: /together: \[\["mail", "sms"\]\]/,
+    message: /spread: false/,
   });
-  await client.admin.createSpace('sent', { together: [['sms', 'mail']] });
+  await client.admin.createSpace('sent', { spread: false });
   const space = client.space('sent');
   await space.define(['mail', 'sms'], definition);
   await space.writeMany([
@@ -424,7 +426,7 @@ test('a definition that makes no sense is rejected with the fix [7.14]', async (
 
 test('the definitions of a space have a limit, and plain ones make room [7.14]', async (t) => {
   const { client } = await startHouse(t);
-  await client.admin.createSpace('many', { together: true });
+  await client.admin.createSpace('many', { spread: false });
   const space = client.space('many');
   const tags = Array.from({ length: 250 }, (_, at) => `tag ${at}`);
   const outcomes = await Promise.allSettled(tags.map((tag) => space.define(tag, { key: 1 })));

@@ -50,7 +50,7 @@ test('once a worker has removed a tuple with a unique key, its tag stays a queue
   const first = await startHouse(t, { partitions: 1 });
   const { space, client } = first;
   await client.admin.dropSpace('jobs');
-  await client.admin.createSpace('jobs', { together: true });
+  await client.admin.createSpace('jobs', { spread: false });
   await space.define(['index', 'page'], byId);
   await space.writeMany([...three('index'), ...three('page')]);
   await (await space.claim(['index', 1, m.int])).complete();

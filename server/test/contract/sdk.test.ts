@@ -199,11 +199,10 @@ test('§6 a call to a dropped space gets SPACE_NOT_FOUND, and a new space of tha
   t.is(await client.space('jobs').count(), 0);
 });
 
-test('§6 spaces can be created with groups of tags, listed and described [6.1]', async (t) => {
+test('§6 spaces can be created, listed and described [6.1]', async (t) => {
   const { client } = await start(t);
-  const together = [['job', 'done']];
-  await client.admin.createSpace('joined', { together });
-  t.deepEqual((await client.admin.describeSpace('joined')).together, together);
+  await client.admin.createSpace('joined', { spread: false });
+  t.false((await client.admin.describeSpace('joined')).spread);
   const names = (await client.admin.listSpaces()).map((each) => each.name);
   t.true(names.includes('jobs') && names.includes('joined'));
   const error = await t.throwsAsync(client.admin.createSpace('jobs'), { instanceOf: TupletError });
@@ -212,21 +211,18 @@ test('§6 spaces can be created with groups of tags, listed and described [6.1]'
 
 test('§6 a space that exists with other settings is not returned as if it had the wanted ones [6.1]', async (t) => {
   const { client } = await start(t);
-  const settings = { together: [['job', 'done']], maxErrors: 3, maxTuples: 10, ifNotExists: true };
+  const settings = { spread: false, maxErrors: 3, maxTuples: 10, ifNotExists: true };
   const { id } = await client.admin.createSpace('orders', settings);
   // Administrators can change quotas.
   await client.admin.setSpaceQuotas('orders', { maxTuples: 20 });
   t.is((await client.admin.createSpace('orders', settings)).id, id);
   t.is((await client.admin.createSpace('orders', { ifNotExists: true })).id, id);
-  const float1 = { together: [[float(1), 'done']], tupleBytesMax: 0 };
   for (let start = 0; start < 2; start += 1)
-    await client.admin.createSpace('floats', { ...float1, ifNotExists: true });
+    await client.admin.createSpace('usual', { tupleBytesMax: 0, ifNotExists: true });
   const messageFor = async (other: object): Promise<string> =>
     (await t.throwsAsync(client.admin.createSpace('orders', { ...settings, ...other }))).message;
   t.regex(await messageFor({ maxErrors: 4 }), /exists with maxErrors 3 instead of 4/);
-  for (const together of [true, [['job', 'other']]])
-    t.regex(await messageFor({ together }), /exists with .*together/);
-  t.regex(await messageFor({ together: [['job']] }), /a group needs at least 2 tags/);
+  t.regex(await messageFor({ spread: true }), /exists with spread false instead of true/);
 });
 
 test('§7 if a space exists with other quotas, a warning says which, and how to change them [10.10]', async (t) => {

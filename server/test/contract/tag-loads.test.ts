@@ -36,7 +36,7 @@ test('each tag is counted by state, with what was done and what stays [3.16]', a
 test('ids in the first field do not push out the kinds of jobs [3.16]', async (t) => {
   const { client } = await startHouse(t);
   await client.admin.dropSpace('jobs');
-  await client.admin.createSpace('jobs', { together: true });
+  await client.admin.createSpace('jobs', { spread: false });
   const space = client.space('jobs');
   const handle = async (tag: string): Promise<void> => {
     await space.write([tag]);

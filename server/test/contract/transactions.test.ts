@@ -26,7 +26,7 @@ function testInLayouts(
       async (t) => {
         const house = await startHouse(t);
         const { admin } = house.client;
-        await admin.createSpace(bank, { together: !isSplit });
+        await admin.createSpace(bank, { spread: isSplit });
         const space = house.client.space(bank);
         await space.define('record', { key: 1, unique: true });
         if (isSplit) {
@@ -773,7 +773,10 @@ test("a take puts its transaction's own tuples in their places, by order and by 
 for (const verb of ['read', 'take'] as const)
   test(`a sorted ${verb} conflicts only with changes up to its last result [15.2]`, async (t) => {
     const house = await startHouse(t);
-    const [space, other] = [house.client.space('default'), (await house.sdkClient()).space('default')];
+    const [space, other] = [
+      house.client.space('default'),
+      (await house.sdkClient()).space('default'),
+    ];
     await space.define('order', { key: 1, unique: true, split: false });
     const all = ['order', m.int, m.int] as const;
     /** Whether a transaction that finds order 11 runs again after a change. */

@@ -1,4 +1,4 @@
-/** Splits and merges the partitions of a node all the time: between slots, and between the keys of each tag that has one. */
+/** Splits and merges the partitions of a node all the time: between slots, between tags, and between the keys of each tag that has one. */
 import { randomInt } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -7,6 +7,7 @@ import type { RunningNode } from '../../src/lifecycle/node.ts';
 import { RoutedSpace } from '../../src/node/router/routing.ts';
 import type { PlanSplit } from '../../src/schema/gen/coordination.ts';
 import type { MapCommand } from '../../src/schema/gen/map.ts';
+import { wholeTagsCut } from './cuts.ts';
 
 /** The `script` for a ServerProcess that churns. */
 export const churningServer: string = fileURLToPath(new URL('churning-server.js', import.meta.url));
@@ -99,7 +100,11 @@ async function split(node: Churning, lineage: Lineage): Promise<MapCommand | und
   const bySlots = used.map(({ partition }) => ({ partition, only: undefined }));
   const chosen = pick([...keyedTags(node), ...bySlots]);
   if (chosen === undefined || !lineage.partitions.includes(chosen.partition)) return undefined;
-  const { cut } = (await peerTransport.planSplit({ ...chosen, byLoad: false, percent: 50 })) ?? {};
+  const state = used.find(({ partition }) => partition === chosen.partition);
+  const cut =
+    state !== undefined && randomInt(3) === 0
+      ? wholeTagsCut(state, randomInt)
+      : (await peerTransport.planSplit({ ...chosen, byLoad: false, percent: 50 }))?.cut;
   return cut && { kind: 'begin-split', parent: chosen.partition, cut };
 }
 

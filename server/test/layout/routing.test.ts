@@ -1,6 +1,6 @@
 /** Semantics §6 against a real node: slots, partitions, pinning, maps. */
 
-import { float, t as m, type Space, TupletError, type Writable } from '@tuplet/client';
+import { float, t as m, type Space, type Writable } from '@tuplet/client';
 import {
   encodeTuple,
   FieldOffsets,
@@ -25,53 +25,9 @@ function partitionOf(routing: Routing, fields: Parameters<typeof encodeTuple>[0]
   return initialPartitionOf(slot, 16);
 }
 
-test('which tags are together is fixed when a space is created [6.1, 6.13]', async (t) => {
-  const { client } = await startHouse(t);
-  const together = [
-    ['order', 'stock'],
-    ['mail', 'sms'],
-  ];
-  await client.admin.createSpace('shop', { together });
-  await client.admin.createSpace('shop', {
-    together: [
-      ['sms', 'mail'],
-      ['stock', 'order'],
-    ],
-    ifNotExists: true,
-  });
-  const other = client.admin.createSpace('shop', {
-    together: [['order', 'mail']],
-    ifNotExists: true,
-  });
-  t.is((await t.throwsAsync(other, { instanceOf: TupletError })).reason, 'SPACE_EXISTS');
-  t.deepEqual((await client.admin.describeSpace('shop')).together, together);
-  const shop = client.space('shop');
-  const partitions = await Promise.all(
-    together.flat().map(async (tag) => partitionOfId((await shop.write([tag, 1])).id)),
-  );
-  const routing = new Routing('shop', []);
-  t.deepEqual(
-    partitions,
-    ['order', 'order', 'mail', 'mail'].map((tag) => partitionOf(routing, [tag])),
-  );
-  t.is((await shop.takeMany([m.oneOf('order', 'stock'), 1], { min: 2 })).length, 2);
-  await t.throwsAsync(
-    client.admin.createSpace('bad', {
-      together: [
-        ['a', 'b'],
-        ['b', 'c'],
-      ],
-    }),
-    { message: /"b" twice/ },
-  );
-  await t.throwsAsync(client.admin.createSpace('bad', { together: ['a', 'b'] as never }), {
-    message: /lists of tags/,
-  });
-});
-
-test('equal tags share a slot, whatever their kind and the other fields are [6.1]', async (t) => {
+test('equal tags share a slot, whatever their kind and the other fields are [6.1, 6.13]', async (t) => {
   const { space } = await startHouse(t);
-  const routing = new Routing('jobs', []);
+  const routing = new Routing('jobs', true);
   const used = new Set<number>();
   for (let at = 0; at < 60; at += 1) {
     const partition = partitionOfId((await space.write([`tag-${at}`, at])).id);
@@ -237,10 +193,11 @@ test('a call to an unknown space fails with NOT_FOUND, and space ids are never r
   t.is(ids.size, 5);
 });
 
-test('a template can span the tags of a group [6.13]', async (t) => {
+test('a template that names tags with one definition is pinned [6.8]', async (t) => {
   const { client } = await startHouse(t);
-  await client.admin.createSpace('shop', { together: [['order', 'account']] });
+  await client.admin.createSpace('shop', { spread: false });
   const shop = client.space('shop');
+  await shop.define(['order', 'account'], { key: 1 });
   await shop.writeMany([
     ['order', 7, 'x'],
     ['account', 7],
@@ -254,10 +211,10 @@ test('a template can span the tags of a group [6.13]', async (t) => {
   ]);
 });
 
-test('an ordered definition with several tags keeps one order for all of them [6.13]', async (t) => {
+test('an ordered definition with several tags keeps one order for all of them [7.13]', async (t) => {
   const { client } = await startHouse(t);
   const tags = ['pay in', 'pay out'];
-  await client.admin.createSpace('bank', { together: [tags] });
+  await client.admin.createSpace('bank', { spread: false });
   const bank = client.space('bank');
   await bank.define(tags, { key: 1, ordered: true });
   await bank.write(['pay in', 'ann', 100]);
@@ -270,13 +227,13 @@ test('an ordered definition with several tags keeps one order for all of them [6
   t.deepEqual(await bank.take(payOut), ['pay out', 'ann', 70]);
 });
 
-test('a space can keep all its tuples in one slot [6.14]', async (t) => {
+test('a space that is not spread begins in one partition, and so does one like it [6.5, 6.6]', async (t) => {
   const { bare, client } = await startHouse(t);
-  await client.admin.createSpace('shop', { together: true });
+  await client.admin.createSpace('shop', { spread: false });
   await client.admin.createSpace('copy', { like: 'shop' });
-  const routing = new Routing('shop', [], true);
+  const routing = new Routing('shop', false);
   for (const name of ['shop', 'copy']) {
-    t.true((await client.admin.describeSpace(name)).together);
+    t.false((await client.admin.describeSpace(name)).spread);
     const space = client.space(name);
     for (let at = 0; at < 20; at += 1) {
       const partition = partitionOfId((await space.write([`tag-${at}`, at])).id);
@@ -285,16 +242,14 @@ test('a space can keep all its tuples in one slot [6.14]', async (t) => {
     }
     t.true(await isPinned(bare, name, template(any, 'none')));
   }
-  for (const [settings, message] of [
-    [{ together: [['a', 'b']], like: 'shop' }, /cannot be combined/],
-    [{ together: true, like: 'shop' }, /either like or together/],
-  ] as const)
-    t.regex((await t.throwsAsync(client.admin.createSpace('bad', settings))).message, message);
+  await t.throwsAsync(client.admin.createSpace('bad', { spread: false, like: 'shop' }), {
+    message: /either like or spread/,
+  });
 });
 
-test('`increment` cannot change the tag, even if all tuples are in one slot [3.11, 6.14]', async (t) => {
+test('`increment` cannot change the tag, even if all tuples are in one partition [3.11]', async (t) => {
   const { client } = await startHouse(t);
-  await client.admin.createSpace('plain', { together: true });
+  await client.admin.createSpace('plain', { spread: false });
   const plain = client.space('plain');
   await plain.write([1, 'first']);
   t.like(await t.throwsAsync(plain.increment([m.int, 'first'], 0, 5)), { reason: 'ROUTE_CHANGES' });

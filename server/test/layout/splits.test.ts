@@ -390,12 +390,7 @@ test('a split by bytes divides a few large tuples, and not many small ones [6.6]
 
 test('after a split between tags, the list has only the newest definition of each [6.19]', async (t) => {
   const { client } = await start(t);
-  await client.admin.createSpace('pairs', {
-    together: [
-      ['a', 'b'],
-      ['c', 'd'],
-    ],
-  });
+  await client.admin.createSpace('pairs', { spread: false });
   const space = client.space('pairs');
   for (const tag of 'abcd') await space.define(tag, { key: 1, split: false });
   await space.writeMany([

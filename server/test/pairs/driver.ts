@@ -46,7 +46,7 @@ export async function run({ settings, operations }: Program, observe: Observer):
   const driver = new Driver(server, client, new Model(settings));
   const log = [JSON.stringify(settings)];
   try {
-    await client.admin.createSpace('jobs', { keepDone: '1d', together: settings.isTogether });
+    await client.admin.createSpace('jobs', { keepDone: '1d', spread: !settings.isTogether });
     const space = client.space('jobs');
     await space.define('job', toDefinition(settings));
     await space.define('account', { fields: { id: t.int, sum: t.int }, key: 'id', unique: true });

@@ -3,7 +3,16 @@
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { encodeTuple, Float, keyOf, Routing, Timestamp } from '@tuplet/proto';
+import {
+  encodeTuple,
+  encodeValue,
+  Float,
+  fieldPaths,
+  KeyHasher,
+  keyOf,
+  Routing,
+  Timestamp,
+} from '@tuplet/proto';
 import test from 'ava';
 import protobuf from 'protobufjs';
 import { DiskWorld, entryOf, markOf } from '../../../sim/disk-world.ts';
@@ -19,7 +28,7 @@ import { encodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import { packRecord } from '../../node/storage/file-store.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '21 6d7dc573bfe8ce74';
+const pinned = '22 679acdc6be09d4f4';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {
@@ -95,7 +104,8 @@ function otherSamples(): readonly (Uint8Array | string)[] {
     encodeTuple(values),
     keyOf(values),
     ...Object.values(jobReasons).map(String),
-    String(new Routing('space').slotOfTag('tag')),
+    ...[false, true].map((isSpread) => String(new Routing('space', isSpread).slotOfTag('tag'))),
+    String(new KeyHasher(fieldPaths.slice(1, 4)).hashKey(encodeValue([1, 2, 3]))),
     encodeChange({ transition: Transition.auto, steps, context: Uint8Array.of(2) }),
     encodeConfiguration({
       voters: [1],

@@ -235,7 +235,7 @@ const rejection = fc.option(
 
 const merge: Merge = {
   split: {
-    ...{ parent: 1 as PartitionId, child: 3 as PartitionId, cut: { slot: 9 as Slot } },
+    ...{ parent: 1 as PartitionId, child: 3 as PartitionId, cut: { slot: 9 as Slot, tags: [] } },
     ...{ index: 5 as LogIndex, revision: 5 as LogIndex, counter: 6, layout: 1 },
   },
   ...{ layout: 2, counter: 2 ** 40, timestampMs: 8 as TimestampMs, revision: 9 as LogIndex },
@@ -246,7 +246,7 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
   write,
   split: fc.constant({
     ...{ kind: 'split', attempt: 7 as LogIndex, child: 3 as PartitionId },
-    ...{ cut: { slot: 9 as Slot }, voters: [1, 2, 3] },
+    ...{ cut: { slot: 9 as Slot, tags: [] }, voters: [1, 2, 3] },
     ...{ layout: 4, earlier: { ...merge, removal: { nextReplica: 259, nextTerm: 1_002 as Term } } },
   }),
   close: fc.record({

@@ -1,7 +1,7 @@
-import { initialPartitionOf, isErrorReason, limits } from '@tuplet/proto';
+import { blockCount, blockSlots, initialPartitionOf, isErrorReason, limits } from '@tuplet/proto';
 import test from 'ava';
 import type { LogIndex, NodeId, SpaceId, TimestampMs } from '../../../base/ids.ts';
-import { groupMax, limits as serverLimits, spacesMax } from '../../../base/limits.ts';
+import { limits as serverLimits, spacesMax } from '../../../base/limits.ts';
 import { decodeMessage, encodeMessage } from '../../../base/wire-fields.ts';
 import type { MapOutcome, MapProblem } from '../../../schema/gen/coordination.ts';
 import {
@@ -20,14 +20,11 @@ import { partitionIds } from '../partition-ids.ts';
 import { spaceNameProblem } from '../space-checks.ts';
 
 const plain: SpaceSettings = {
-  tagGroups: [],
   like: undefined,
   tupleBytesMax: 1_048_576,
   failuresMax: undefined,
   quotas: undefined,
-  together: undefined,
 };
-const tagGroups = [{ tags: ['order', 'stock'] }];
 
 function apply(
   map: ClusterMap,
@@ -103,7 +100,7 @@ test('bootstrap fixes the cluster id and the partitions, and creates the space "
 test('a restored cluster has exactly the spaces of its backup, with their ids and epoch', (t) => {
   const before = bootstrapped(7);
   apply(before, { kind: 'drop-space', name: 'default' });
-  created(before, 'orders', { tagGroups });
+  created(before, 'orders', { isSpread: true });
   const like = created(before, 'more', { like: 'orders' });
   const dropped = created(before, 'gone');
   apply(before, { kind: 'drop-space', name: 'gone' });
@@ -142,9 +139,9 @@ test('a cluster is bootstrapped once: a second attempt changes nothing', (t) => 
 
 test('each space has its own routing name, and its id is never reused, even if its name is [6.5, 6.12]', (t) => {
   const map = bootstrapped();
-  const first = created(map, 'orders', { tagGroups });
+  const first = created(map, 'orders', { isSpread: true });
   t.is(first.routingName, 'orders');
-  t.deepEqual(first.settings.tagGroups, tagGroups);
+  t.true(first.settings.isSpread);
   drop(map, 'orders');
   t.is(map.space('orders'), undefined);
   t.is(map.spaceById(first.id), undefined);
@@ -174,12 +171,23 @@ test('each change of the spaces increases the epoch by one, and a rejected one d
 
 test('a chain of spaces created like each other shares the routing of the first, even if that is dropped (§6) [6.5]', (t) => {
   const map = bootstrapped();
-  created(map, 'first', { tagGroups });
+  created(map, 'first', { isSpread: true });
   created(map, 'second', { like: 'first' });
   t.is(apply(map, { kind: 'drop-space', name: 'first' }).kind, 'dropped');
   const third = created(map, 'third', { like: 'second' });
   t.is(third.routingName, 'first');
-  t.deepEqual(third.settings.tagGroups, tagGroups);
+  t.true(third.settings.isSpread);
+});
+
+test('a space is spread as its command says, and otherwise as its cluster does [6.13]', (t) => {
+  for (const spreads of [false, true]) {
+    const map = new ClusterMap();
+    apply(map, { ...found('ee', 7), spreads });
+    const areSpread = [undefined, false, true].map(
+      (isSpread) => created(map, `${isSpread}`, { isSpread }).settings.isSpread,
+    );
+    t.deepEqual(areSpread, [spreads, false, true]);
+  }
 });
 
 test('names and settings outside their limits are rejected with reason and field', (t) => {
@@ -194,7 +202,7 @@ test('names and settings outside their limits are rejected with reason and field
     ['taken', {}, 'SPACE_EXISTS name'],
     ['a', { like: 'nobody' }, 'SPACE_LIKE_NOT_FOUND settings.like'],
     ['a', { like: 'a' }, 'SPACE_LIKE_NOT_FOUND settings.like'],
-    ['a', { like: 'taken', together: true }, 'REQUEST_INVALID settings.together'],
+    ['a', { like: 'taken', isSpread: false }, 'REQUEST_INVALID settings.spread'],
     ['a', { tupleBytesMax: 0 }, 'REQUEST_INVALID settings.tuple_bytes_max'],
     ['a', { tupleBytesMax: 3_145_729 }, 'REQUEST_INVALID settings.tuple_bytes_max'],
   ];
@@ -254,7 +262,7 @@ test('a timestamp never decreases, and a new space records it', (t) => {
 
 test('a map loaded from its snapshot equals the original and behaves the same', (t) => {
   const map = bootstrapped(33);
-  created(map, 'a', { tagGroups });
+  created(map, 'a', { isSpread: true });
   created(map, 'b', { like: 'a', tupleBytesMax: 3_145_728 });
   created(map, 'gone');
   apply(map, { kind: 'drop-space', name: 'gone' });
@@ -293,28 +301,6 @@ test('another version, and missing or extra bytes, are rejected', (t) => {
   t.throws(() => decodeMessage(readMapEntry, Uint8Array.of(...entry.subarray(0, 2), 99)), {
     name: 'DecodeError',
   });
-});
-
-test('the groups of tags of all spaces together are limited, so that the map fits in a message', (t) => {
-  const map = bootstrapped();
-  const tagGroups = [{ tags: Array.from({ length: 64 }, (_, at) => `${at}`.padEnd(1_000, 'x')) }];
-  let count = 0;
-  while (create(map, `s${count}`, { tagGroups }).kind === 'created') count += 1;
-  t.true(count > 5 && count < 20, `${count}`);
-  t.is(rejection(create(map, 'more', { like: 's0' })), 'SPACES_EXHAUSTED settings.tag_groups');
-  const { length } = encodeMessage(writeClusterMapState, map.state());
-  for (let each = 0; each < 50; each += 1) {
-    const requestId = each.toString(16).padStart(4, '0');
-    drop(map, 's1', requestId);
-    const settings = { ...plain, tagGroups };
-    const again = { kind: 'create-space', name: 's1', settings, requestId } as const;
-    apply(map, again);
-    t.like(apply(map, again), { kind: 'created', space: { settings: { tagGroups } } });
-  }
-  t.true(
-    encodeMessage(writeClusterMapState, map.state()).length < length + 20_000,
-    'remembered requests include no tags',
-  );
 });
 
 test('a resent change has the same outcome, and does not affect a later space of that name', (t) => {
@@ -375,15 +361,15 @@ test('the map remembers a limited number of changes, the most recent ones', (t) 
   t.is(results[0]?.requestId, '0001');
 });
 
-test('each slot has one partition, and partitions differ by at most one slot', (t) => {
-  for (const partitions of [1, 2, 3, 16, 100, 255, groupMax]) {
+test('each slot has one partition, and partitions differ by at most one block', (t) => {
+  for (const partitions of [1, 2, 3, 16, 63, blockCount]) {
     const counts = new Map<number, number>();
     for (let slot = 0; slot < limits.slotCount; slot += 1) {
       const partition = initialPartitionOf(slot, partitions);
       counts.set(partition, (counts.get(partition) ?? 0) + 1);
     }
     t.deepEqual([...counts.keys()], [...partitionIds(partitions)]);
-    t.true(Math.max(...counts.values()) - Math.min(...counts.values()) <= 1);
+    t.true(Math.max(...counts.values()) - Math.min(...counts.values()) <= blockSlots);
   }
 });
 

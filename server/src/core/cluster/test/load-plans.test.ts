@@ -12,7 +12,7 @@ const mib = 1_024 * 1_024;
 /** The first load is that of partition 1. */
 function loadsOf(...loads: Partial<PartitionLoad>[]): Map<PartitionId, PartitionLoad> {
   return new Map(
-    loads.map((load, at) => [(at + 1) as PartitionId, { bytes: 0, workPerS: 0, ...load }]),
+    loads.map((load, at) => [(at + 1) as PartitionId, { bytes: 0, cpuShare: 0, ...load }]),
   );
 }
 
@@ -35,7 +35,7 @@ function grown(nodes: number, loads: ReadonlyMap<PartitionId, PartitionLoad>) {
     if (next !== undefined) leaders.set(next.group, map.nodeOf(next.group, next.to) as NodeId);
   }
   const sums = (
-    field: 'bytes' | 'workPerS',
+    field: 'bytes' | 'cpuShare',
     has: (partition: PartitionId, node: NodeId) => boolean,
   ): number[] =>
     [...alive].map((node) =>
@@ -47,37 +47,37 @@ function grown(nodes: number, loads: ReadonlyMap<PartitionId, PartitionLoad>) {
   return {
     cluster,
     leaders,
-    held: (field: 'bytes' | 'workPerS') =>
+    held: (field: 'bytes' | 'cpuShare') =>
       sums(
         field,
         (partition, node) =>
           map.placement(partition)?.replicas.some((each) => each.node === node) === true,
       ),
-    led: () => sums('workPerS', (partition, node) => leaders.get(partition) === node),
+    led: () => sums('cpuShare', (partition, node) => leaders.get(partition) === node),
   };
 }
 
 test('busy partitions and large ones each spread over all nodes, however many others there are [6.6]', (t) => {
   const { held, led } = grown(
     6,
-    loadsOf(...times(6, { workPerS: 1_000 }), ...times(4, { bytes: 100 * mib }), ...times(16, {})),
+    loadsOf(...times(6, { cpuShare: 0.25 }), ...times(4, { bytes: 100 * mib }), ...times(16, {})),
   );
-  t.deepEqual(held('workPerS'), times(6, 3_000));
+  t.deepEqual(held('cpuShare'), times(6, 0.75));
   t.deepEqual(held('bytes'), times(6, 200 * mib));
-  t.deepEqual(led(), times(6, 1_000));
+  t.deepEqual(led(), times(6, 0.25));
 });
 
 test('each of nine nodes leads one of nine busy partitions, although some share none [6.6]', (t) => {
-  t.deepEqual(grown(9, loadsOf(...times(9, { workPerS: 1_000 }))).led(), times(9, 1_000));
+  t.deepEqual(grown(9, loadsOf(...times(9, { cpuShare: 0.25 }))).led(), times(9, 0.25));
 });
 
 test('a balanced cluster comes to rest although its measurements vary by 8% [6.6]', (t) => {
-  const works = [...times(6, 1_000), ...times(6, 500)];
-  const { cluster, leaders } = grown(9, loadsOf(...works.map((workPerS) => ({ workPerS }))));
+  const shares = [...times(6, 0.25), ...times(6, 0.125)];
+  const { cluster, leaders } = grown(9, loadsOf(...shares.map((cpuShare) => ({ cpuShare }))));
   const random = new Prng(1, 'noise');
   for (let round = 0; round < 200; round += 1) {
     const loads = loadsOf(
-      ...works.map((work) => ({ workPerS: (work * random.between(92, 108)) / 100 })),
+      ...shares.map((share) => ({ cpuShare: (share * random.between(92, 108)) / 100 })),
     );
     cluster.loads = loads;
     cluster.settle();
@@ -109,7 +109,7 @@ function wishes(
   const uses = new Map([...alive].map((node) => [node, { ...usual, ...use }]));
   if (nodes > 1) uses.set(nodes as NodeId, { ...usual, ...use, busyShare: 0 });
   return splitCandidates(map, loadsOf(...loads), uses).map(
-    ({ partition, percent, byLoad, isUseful, isUrgent, blocker }) =>
+    ({ partition, percent, byLoad, isUseful, isUrgent, blocker, keepsTagsWhole }) =>
       [
         partition,
         `${percent}%`,
@@ -117,6 +117,7 @@ function wishes(
         isUseful && 'useful',
         isUrgent && 'urgent',
         blocker && 'blocked',
+        keepsTagsWhole && 'whole tags',
       ]
         .filter(Boolean)
         .join(' '),
@@ -125,42 +126,47 @@ function wishes(
 
 test('a busy partition splits until each node can lead an equal part, and no further [6.6]', (t) => {
   const busy = { busyShare: 0.65 };
-  t.deepEqual(wishes(5, busy, { workPerS: 3_000 }), ['1 40% busy useful']);
-  t.deepEqual(wishes(4, busy, { workPerS: 2_100 }, { workPerS: 900 }), [
+  t.deepEqual(wishes(5, busy, { cpuShare: 0.75 }), ['1 40% busy useful']);
+  t.deepEqual(wishes(4, busy, { cpuShare: 0.525 }, { cpuShare: 0.225 }), [
     '1 33% busy useful',
     '2 20% busy',
   ]);
-  t.deepEqual(wishes(4, { busyShare: 0.5 }, { workPerS: 3_000 }), []);
-  t.deepEqual(wishes(4, busy, { workPerS: 40 }), []);
-  t.deepEqual(wishes(9, busy, ...times(9, { workPerS: 1_000 })), []);
-  t.is(wishes(9, busy, ...times(6, { workPerS: 1_000 }))[0], '1 33% busy useful');
+  t.deepEqual(wishes(4, { busyShare: 0.5 }, { cpuShare: 0.75 }), []);
+  t.deepEqual(wishes(4, busy, { cpuShare: 0.01 }), []);
+  t.deepEqual(wishes(9, busy, ...times(9, { cpuShare: 0.25 })), []);
+  t.is(wishes(9, busy, ...times(6, { cpuShare: 0.25 }))[0], '1 33% busy useful');
 });
 
 test('splits for load end at eight for each node, so that a new node always allows more [6.6]', (t) => {
-  const isBlocked = (nodes: number): boolean => {
+  const isBlocked = (nodes: number, split = {}): boolean => {
     const { map, alive } = new PlannedCluster(times(nodes, ''), 1, 3);
     const use = { busyShare: 1, memoryUsedBytes: 0, memoryLimitBytes: 0 };
     const uses = new Map([...alive].map((node) => [node, use]));
-    Object.defineProperty(map.lineage, 'splits', { value: times(24, {}) });
-    return splitCandidates(map, loadsOf({ workPerS: 3_000 }), uses)[0]?.blocker !== undefined;
+    Object.defineProperty(map.lineage, 'splits', { value: times(24, split) });
+    return splitCandidates(map, loadsOf({ cpuShare: 0.75 }), uses)[0]?.blocker !== undefined;
   };
   t.deepEqual([isBlocked(3), isBlocked(4)], [true, false]);
+  t.false(isBlocked(3, { requestId: 'by hand' }), 'splits by hand do not count');
 });
 
-test('a busy partition does not split if each node has all data, or none has room [6.6]', (t) => {
-  t.deepEqual(wishes(3, { busyShare: 0.65 }, { workPerS: 3_000 }), ['1 33% busy']);
+test('a busy partition does not split if no node has room [6.6]', (t) => {
   const { map, alive } = new PlannedCluster(times(4, ''), 1, 3);
   const use = { busyShare: 1, memoryUsedBytes: 0, memoryLimitBytes: 0 };
   const uses = new Map([...alive].map((node) => [node, use]));
-  t.like(splitCandidates(map, loadsOf({ workPerS: 3_000 }), uses), [{ isUseful: false }]);
+  t.like(splitCandidates(map, loadsOf({ cpuShare: 0.75 }), uses), [{ isUseful: false }]);
+});
+
+test('a busy partition keeps its tags whole if each node has all data [6.6]', (t) => {
+  const busy = { busyShare: 0.65 };
+  t.deepEqual(wishes(3, busy, { cpuShare: 0.75 }), ['1 33% busy useful whole tags']);
 });
 
 test('starved nodes find out whether a partition can split, although it does little [6.6]', (t) => {
-  t.deepEqual(wishes(4, { busyShare: 0.75 }, { workPerS: 100 }), ['1 50% busy urgent']);
+  t.deepEqual(wishes(4, { busyShare: 0.75 }, { cpuShare: 0.025 }), ['1 50% busy urgent']);
 });
 
 test('a single overloaded node does not split, but finds out whether more nodes would help [6.6]', (t) => {
-  t.deepEqual(wishes(1, { busyShare: 0.95 }, { workPerS: 3_000 }), ['1 20% busy urgent']);
+  t.deepEqual(wishes(1, { busyShare: 0.95 }, { cpuShare: 0.75 }), ['1 20% busy urgent whole tags']);
 });
 
 test('a large partition splits, sooner with little memory or with nodes that could share it [6.6]', (t) => {
@@ -172,5 +178,5 @@ test('a large partition splits, sooner with little memory or with nodes that cou
   t.deepEqual(wishes(3, { ...small, memoryUsedBytes: 950 * mib }, { bytes: 800 * mib }), [
     '1 50% large useful urgent blocked',
   ]);
-  t.deepEqual(wishes(3, {}, ...times(100, { bytes: 300 * mib })), []);
+  t.deepEqual(wishes(3, {}, ...times(64, { bytes: 300 * mib })), []);
 });

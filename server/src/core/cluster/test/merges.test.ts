@@ -20,7 +20,7 @@ class Changing extends ChangingCluster {
   /** The children that should merge after so many ms, if partition 2 has this load. */
   due(afterMs: number, load: Partial<PartitionLoad> = {}, busyShare = 0): number[] {
     const { partitions } = this.map.lineage;
-    const idle = { bytes: 0, workPerS: 0, isSmall: true };
+    const idle = { bytes: 0, cpuShare: 0, isSmall: true };
     const loads = new Map(
       partitions.map((each) => [each, each === 2 ? { ...idle, ...load } : idle]),
     );
@@ -42,10 +42,11 @@ test('a merge undoes only a split whose tuples the parent would then have [6.6]'
   t.deepEqual(cluster.map.lineage.partitions, [1]);
 });
 
-/** A cut between the keys of a tag in slot 4,000. */
+/** A cut between the keys of a tag in slot 4,000. With the hash 0, it moves the whole tag. */
 function keyCut(hash: number, tag = 'job'): Cut {
-  const keys = { space: 1 as SpaceId, tags: [tag], key: fieldPaths.slice(1, 2), hash };
-  return { slot: 4_000 as Slot, keys };
+  const key = hash === 0 ? [] : fieldPaths.slice(1, 2);
+  const moved = { space: 1 as SpaceId, slot: 4_000 as Slot, tags: [tag], key, hash };
+  return { slot: 0 as Slot, tags: [moved] };
 }
 
 // Otherwise the merge of `upper` would be allowed, and some of its tuples would then be routed to an empty partition.
@@ -61,11 +62,23 @@ test('a partition cannot split off slots or keys that an earlier split has moved
 test('a child with some keys of a tag can only split between these keys [6.6]', (t) => {
   const cluster = new Changing();
   const child = present(cluster.trySplit(1, keyCut(100)), 'the tag splits');
-  const wrong = [keyCut(50), keyCut(200, 'other'), { slot: 4_000 as Slot }];
+  const wrong = [keyCut(200, 'other'), { slot: 4_000 as Slot }];
   for (const cut of wrong) t.is(cluster.trySplit(child, cut), undefined);
   t.is(cluster.trySplit(1, keyCut(200)), undefined);
   t.not(cluster.trySplit(child, keyCut(200)), undefined);
   t.not(cluster.trySplit(1, keyCut(50)), undefined);
+});
+
+test('a tag that has moved splits only in its new partition, and these splits are undone first [6.6]', (t) => {
+  const cluster = new Changing();
+  const child = present(cluster.trySplit(1, keyCut(0)), 'the tag moves');
+  for (const hash of [0, 100]) t.is(cluster.trySplit(1, keyCut(hash)), undefined);
+  const grandchild = present(cluster.trySplit(child, keyCut(100)), 'the tag splits');
+  const upper = cluster.split(1, 3_000);
+  t.deepEqual(
+    [child, grandchild, child, upper, child].map((each) => cluster.merge(each)),
+    [false, true, false, true, true],
+  );
 });
 
 test('a number is free only when its closed partition is removed, and then has new replicas [6.6]', (t) => {
@@ -99,15 +112,15 @@ test('a child merges only if it is small, cold and not new [6.6]', (t) => {
   t.deepEqual(cluster.due(60_000), [2]);
   t.deepEqual(cluster.due(10_000), []);
   t.deepEqual(cluster.due(60_000, { isSmall: false }), []);
-  t.deepEqual(cluster.due(60_000, { workPerS: 100 }), []);
+  t.deepEqual(cluster.due(60_000, { cpuShare: 0.025 }), []);
 });
 
 test('a child that gets little done because its nodes are starved is not cold [6.6]', (t) => {
   const cluster = new Changing();
   cluster.split(1, 3_000);
-  t.deepEqual(cluster.due(60_000, { workPerS: 30 }, 0.2), [2]);
-  t.deepEqual(cluster.due(60_000, { workPerS: 30 }, 1), []);
-  t.deepEqual(cluster.due(60_000, { workPerS: 0 }, 1), [2]);
+  t.deepEqual(cluster.due(60_000, { cpuShare: 0.0075 }, 0.2), [2]);
+  t.deepEqual(cluster.due(60_000, { cpuShare: 0.0075 }, 1), []);
+  t.deepEqual(cluster.due(60_000, { cpuShare: 0 }, 1), [2]);
 });
 
 test('a split by hand stays for an hour [6.6]', (t) => {

@@ -411,12 +411,10 @@ test('a request above 3.5 MiB is rejected as a whole [1.20]', async (t) => {
 
 test('spaces can be created, described, listed and dropped', async (t) => {
   const { client } = await start(t);
-  const settings = {
-    tagGroups: [{ tags: [Uint8Array.of(0x18, 0x02), Uint8Array.of(0x18, 0x04)] }],
-  };
+  const settings = { spread: false };
   const created = await client.call(admin.createSpace, { name: 'jobs', settings });
   t.is(created.space?.name, 'jobs');
-  t.is(created.space?.settings?.tagGroups[0]?.tags.length, 2);
+  t.false(created.space?.settings?.spread);
   const exists = await client.failure(admin.createSpace, { name: 'jobs' });
   t.is(exists.reason, 'SPACE_EXISTS');
   t.is(exists.grpcCode, GrpcCode.ALREADY_EXISTS);

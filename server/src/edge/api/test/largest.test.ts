@@ -100,21 +100,3 @@ test('tuples whose canonical form exceeds the request limit are rejected, and no
   await client.call(methods.write, { space: 'default', items: [{ tuple: tupleWithoutKeys(85) }] });
   t.is((await client.call(methods.count, { space: 'default' })).count, 1);
 });
-
-test('a group with a tag of more than 128 bytes is rejected, because each call would hash it', async (t) => {
-  const { client } = await start(t);
-  const tag = (length: number): Uint8Array => {
-    const writer = new Writer();
-    writer.byte(StoredTag.STRING);
-    writer.lengthDelimited(new Uint8Array(length).fill(97));
-    return writer.finish();
-  };
-  const settings = (length: number): contract.SpaceSettingsInit => ({
-    tagGroups: [{ tags: [tag(length), tag(1)] }],
-  });
-  const rejected = { name: 'large', settings: settings(129) };
-  const failure = await client.failure(admin.createSpace, rejected);
-  t.is(failure.reason, 'REQUEST_INVALID');
-  t.is(failure.metadata.get('field'), 'settings.tag_groups[0]');
-  await client.call(admin.createSpace, { name: 'large', settings: settings(128) });
-});

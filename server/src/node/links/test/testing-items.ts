@@ -10,7 +10,6 @@ import {
   encodeTuple,
   encodeValue,
   type FieldPath,
-  fieldPaths,
   floatOf,
   isProblem,
   keyOf,
@@ -530,14 +529,10 @@ export const toLeaders: Makers<ToLeader> = {
 /** Answers by kind. */
 const cut = (prng: Prng): Cut => ({
   slot: prng.below(4_096) as Slot,
-  keys: maybe(prng, () => {
+  tags: Array.from({ length: prng.below(3) }, () => {
     const { tags, key } = definition(prng);
-    return {
-      space: 1 as SpaceId,
-      tags,
-      key: [...key, ...fieldPaths.slice(1, 2)],
-      hash: 1 + prng.below(2 ** 31),
-    };
+    const slot = prng.below(4_096) as Slot;
+    return { space: 1 as SpaceId, slot, tags, key, hash: prng.below(2 ** 31) };
   }),
 });
 const anyPartition = (prng: Prng): PartitionId => prng.between(1, 255) as PartitionId;
@@ -744,11 +739,10 @@ function quotas(prng: Prng): SpaceQuotas {
 
 function settings(prng: Prng): SpaceSettings {
   const tupleBytesMax = prng.pick([1, 1_048_576, 3_145_728]);
-  const plain = { tagGroups: [], like: undefined, tupleBytesMax };
+  const plain = { like: undefined, tupleBytesMax };
   if (prng.chance(1, 3)) return { ...plain, quotas: quotas(prng) };
   if (prng.chance(1, 3)) return { ...plain, like: spaceName(prng) };
-  if (prng.chance(1, 3)) return { ...plain, tagGroups: [{ tags: [shortWord(prng), 7] }] };
-  return { ...plain, together: flag(prng) };
+  return { ...plain, isSpread: flag(prng) };
 }
 
 function spaceRecord(prng: Prng): SpaceRecord {

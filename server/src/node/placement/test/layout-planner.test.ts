@@ -28,7 +28,7 @@ async function watchLarge(
     onBlocked: () => seen.reported.push(second),
   });
   const watch = {
-    loads: new Map([[1 as PartitionId, { bytes: gib, workPerS: 0 }]]),
+    loads: new Map([[1 as PartitionId, { bytes: gib, cpuShare: 0 }]]),
     nodes: new Map([[1 as NodeId, { busyShare: 0, memoryUsedBytes, memoryLimitBytes: 10 * gib }]]),
   } as Partial<LoadWatch> as LoadWatch;
   for (; second < 120; second += 2) {
@@ -60,7 +60,7 @@ test('a wall clock that jumps ahead does not undo a split early [6.6]', (t) => {
     onPlanned: () => undefined,
     onBlocked: () => undefined,
   });
-  const idle = { bytes: 0, workPerS: 0, isSmall: true };
+  const idle = { bytes: 0, cpuShare: 0, isSmall: true };
   const loads = new Map(cluster.map.lineage.partitions.map((each) => [each, idle]));
   const watch = { loads, nodes: new Map() } as Partial<LoadWatch> as LoadWatch;
   planner.merge(watch);

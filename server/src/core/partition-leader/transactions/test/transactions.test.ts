@@ -169,12 +169,12 @@ test('M8: an intent stays if only an earlier partition with the number of its ho
   t.deepEqual(balances(here, there), [1, 1]);
 });
 
-test('T3: a commit is answered when every partition has made its changes [15.1]', (t) => {
+test('T14: a commit is answered when its home has applied it [15.1]', (t) => {
   const [here, there] = prepared();
   send(there, here);
-  t.deepEqual(answers(here), []);
-  deliverBetween(here, there);
   t.deepEqual(answers(here), ['10 committed']);
+  t.deepEqual(balances(there), []);
+  deliverBetween(here, there);
   t.deepEqual(balances(here, there), [1, 1]);
 });
 

@@ -1,5 +1,5 @@
 import test from 'ava';
-import type { LogIndex, PartitionId, Slot } from '../../../../base/ids.ts';
+import type { LogIndex, PartitionId, Slot, SpaceId } from '../../../../base/ids.ts';
 import type { Split } from '../../../../schema/gen/map.ts';
 import { Family } from '../family.ts';
 
@@ -21,7 +21,9 @@ test('a child has the slots from its cut up to the next cut of a sibling or of i
   const splits = [splitAt(3_000, 1, 2), splitAt(2_000, 1, 3)];
   const family = new Family(3 as PartitionId, { splits });
   const owned = (): number[] =>
-    [1_999, 2_000, 2_499, 2_500, 2_999, 3_000].filter((slot) => family.hasSlot(slot));
+    [1_999, 2_000, 2_499, 2_500, 2_999, 3_000].filter((slot) =>
+      family.hashesOf(1 as SpaceId, slot, 'job'),
+    );
   t.deepEqual(owned(), [2_000, 2_499, 2_500, 2_999]);
   family.addChild(splitAt(2_500, 3, 4));
   t.deepEqual(owned(), [2_000, 2_499]);
