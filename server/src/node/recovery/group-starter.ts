@@ -152,12 +152,9 @@ export class GroupStarter {
 
   #foundCluster(): void {
     const { initialMembers, replicaCount } = this.#bootstrap;
-    const {
-      random,
-      restore,
-      partitionsDefault = Math.min(initialMembers.length, blockCount),
-    } = this.#options;
-    const { partitions = restore?.partitions ?? partitionsDefault } = this.#options;
+    const { random, restore, partitionsDefault = initialMembers.length } = this.#options;
+    const { partitions = restore?.partitions ?? Math.min(partitionsDefault, blockCount) } =
+      this.#options;
     const clusterId = randomId(random);
     const command = {
       ...({ kind: 'bootstrap', clusterId, partitions, replicaCount, initialMembers } as const),

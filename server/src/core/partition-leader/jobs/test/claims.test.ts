@@ -406,14 +406,8 @@ test('a new leader delivers the pending results of the old one, and repeats none
   t.is(here.state.outbox.count, 0);
 });
 
-/** T14: only in a space with a quota does the home wait for the other partitions. */
-function limitTuples({ map }: TestingPartition): void {
-  map.quotas = new Map([[testSpace, { tuplesMax: 1_000, bytesMax: 0, writeRateMax: 0 }]]);
-}
-
-test('while a receiver in a space with a quota is down, few calls can wait for it, and no result is lost', (t) => {
+test('while a receiver is down, few calls can wait for it, and no result is lost', (t) => {
   const [here, there] = [newGroup(1, { deliveryWaitersMax: 2 }), newGroup(2)];
-  limitTuples(here);
   const session = withSession(here);
   put(here, newTuple('job', 1));
   claim(here, session, 1);
@@ -433,7 +427,6 @@ test('while a receiver in a space with a quota is down, few calls can wait for i
 
 test('a repeated call whose results have arrived is answered, however many calls wait [15.8]', (t) => {
   const [here, there] = [newGroup(1, { deliveryWaitersMax: 1 }), newGroup(2)];
-  limitTuples(here);
   const session = withSession(here);
   put(here, newTuple('job', 1), newTuple('job', 2));
   const completion = (sequence: number, partition: number): ToLeader => {
