@@ -3,11 +3,21 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { t as m, type Space, type Transaction } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { OutboxMessages } from '../../src/core/partition-leader/tuples/outbox-delivery.ts';
+import { setup } from '../setup.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';
 
+/** Records can split between their keys, and their order is then inexact (semantics 6.17). */
+const ordered = setup === 'churning' ? test.serial.skip : test.serial;
 const jobs = ['job', m.int, m.int] as const;
 /** In real ms. A call that does not wait for the outcome ends much sooner. */
 const heldMs = 100;
+
+/** Only a commit of records is answered early. */
+async function start(t: ExecutionContext, priority?: number): Promise<House> {
+  const house = await startHouse(t);
+  await house.space.define('job', { key: 1, unique: true, ...(priority && { priority }) });
+  return house;
+}
 
 /** Commits changes whose home is elsewhere, and begins a call while their outcome is held back. */
 async function rightAfter<Result>(
@@ -15,6 +25,7 @@ async function rightAfter<Result>(
   { node, space, server }: House,
   change: (tx: Transaction) => unknown,
   call: () => Promise<Result>,
+  isEarly = true,
 ): Promise<Result> {
   await space.write(['ledger', 0]);
   const { receive } = OutboxMessages.prototype;
@@ -29,10 +40,12 @@ async function rightAfter<Result>(
     OutboxMessages.prototype.receive = function (message) {
       held.push(() => receive.call(this, message));
     };
-    await space.transact(async (tx) => {
+    const committing = space.transact(async (tx) => {
       await change(tx);
       tx.increment(['ledger', m.int], 1);
     });
+    if (!isEarly) await Promise.race([committing, pause(heldMs).then(release)]);
+    await committing;
     const calling = call();
     await Promise.race([calling, pause(heldMs)]);
     release();
@@ -51,44 +64,32 @@ const takes: Record<string, (space: Space) => Promise<unknown>> = {
 };
 
 for (const [name, take] of Object.entries(takes)) {
-  test.serial(`${name} gets the tuple of a commit before a newer one [15.1]`, async (t) => {
-    const house = await startHouse(t);
+  ordered(`${name} gets the tuple of a commit before a newer one [15.1]`, async (t) => {
+    const house = await start(t);
     const { space } = house;
     const later = (): Promise<unknown> => space.write(['job', 2, 0]).then(() => take(space));
     t.deepEqual(await rightAfter(t, house, (tx) => tx.write(['job', 1, 0]), later), ['job', 1, 0]);
   });
 
-  test.serial(`${name} gets the urgent job of a commit before an older one [15.1]`, async (t) => {
-    const house = await startHouse(t);
+  ordered(`${name} gets the urgent job of a commit before an older one [15.1]`, async (t) => {
+    const house = await start(t, 2);
     const { space } = house;
-    await space.define('job', { priority: 2 });
     await space.write(['job', 1, 0]);
     const write = (tx: Transaction): void => tx.write(['job', 2, 9]);
     t.deepEqual(await rightAfter(t, house, write, () => take(space)), ['job', 2, 9]);
   });
 
-  test.serial(`${name} does not pass a record that a commit has changed [15.1]`, async (t) => {
-    const house = await startHouse(t);
+  ordered(`${name} does not pass a record that a commit has changed [15.1]`, async (t) => {
+    const house = await start(t);
     const { space } = house;
-    await space.define('job', { key: 1, unique: true, split: false });
     await space.writeMany([1, 2].map((id) => ['job', id, 0]));
     const put = (tx: Transaction): void => tx.put(['job', 1, 5]);
     t.deepEqual(await rightAfter(t, house, put, () => take(space)), ['job', 1, 5]);
   });
-
-  test.serial(`${name} gets the next job of a key that a commit has freed [15.1]`, async (t) => {
-    const house = await startHouse(t);
-    const { space } = house;
-    await space.define('job', { key: 1, ordered: true, split: false });
-    await space.writeMany([1, 1, 2].map((key, at) => ['job', key, at]));
-    const claim = await space.claim(jobs);
-    const complete = (tx: Transaction): void => tx.complete(claim);
-    t.deepEqual(await rightAfter(t, house, complete, () => take(space)), ['job', 1, 1]);
-  });
 }
 
-test.serial('a waiting take gets the tuple of a commit before a newer one [15.1]', async (t) => {
-  const house = await startHouse(t);
+ordered('a waiting take gets the tuple of a commit before a newer one [15.1]', async (t) => {
+  const house = await start(t);
   const { space, node } = house;
   const taking = space.take(jobs);
   await node.advance(20);
@@ -114,20 +115,20 @@ const listings: Record<string, (house: House) => Promise<number>> = {
   async describeCluster({ client, space }) {
     const { spaces } = await client.admin.describeCluster({ withSpaces: true });
     const { tags = [] } = spaces.find(({ name }) => name === space.name) ?? {};
-    return tags.find(({ tag }) => tag === 'job')?.ready ?? 0;
+    return tags.find(({ tag }) => tag === 'job')?.records ?? 0;
   },
 };
 
 for (const [name, list] of Object.entries(listings))
   test.serial(`${name} includes the tuple of a commit [15.1]`, async (t) => {
-    const house = await startHouse(t);
+    const house = await start(t);
     await house.space.write(['job', 1, 0]);
     const write = (tx: Transaction): void => tx.write(['job', 2, 0]);
     t.is(await rightAfter(t, house, write, () => list(house)), 2);
   });
 
 test.serial('the history has the job that a commit has completed [15.1]', async (t) => {
-  const house = await startHouse(t);
+  const house = await start(t);
   const { space, client } = house;
   await client.admin.setSpaceQuotas(space.name, { keepDone: '1d' });
   await space.write(['job', 1, 0]);
@@ -140,10 +141,29 @@ test.serial('the history has the job that a commit has completed [15.1]', async 
 });
 
 test.serial('a new named reader gets no event of an earlier commit [15.1]', async (t) => {
-  const house = await startHouse(t);
+  const house = await start(t);
   const { space, node } = house;
   const create = (): Promise<void> => space.readers.create('audit', jobs);
   await rightAfter(t, house, (tx) => tx.write(['job', 1, 0]), create);
   await node.advance(1_000);
   t.is(await space.count(['tuplet/event', 'audit', m.rest]), 0);
 });
+
+for (const [name, definition] of Object.entries({
+  'without a key': {},
+  'with an equal key': { key: 2 },
+  'of a tag that cannot split': { key: 1, unique: true, split: false },
+}))
+  test.serial(
+    `the event of a commit comes before that of a later write ${name} [8.4]`,
+    async (t) => {
+      const house = await startHouse(t);
+      const { space } = house;
+      await space.define('job', definition);
+      const events = space.notify(['job', m.int, 0]);
+      await events.ready;
+      const write = (tx: Transaction): void => tx.write(['job', 1, 0]);
+      await rightAfter(t, house, write, () => space.write(['job', 2, 0]), false);
+      t.like((await events[Symbol.asyncIterator]().next()).value, { tuple: ['job', 1, 0] });
+    },
+  );

@@ -9,6 +9,7 @@ import type { AttemptId, Intent } from '../../../schema/gen/log.ts';
 import { partWork } from '../../partition/entry-work.ts';
 import { nameOf } from '../../partition/store/intents.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
+import { noRow } from '../../partition/store/rows.ts';
 import { rejectionOfSpace } from '../context/admission.ts';
 import { awaitClient } from '../context/awaiting.ts';
 import { growthOfIntent } from '../context/growth.ts';
@@ -180,8 +181,24 @@ export class Participant {
       const { message, missing, work } = request;
       const ids = message.isBatch && intent && flatMap(intent.effects, ({ tuple }) => tuple ?? []);
       const batch = ids ? { ids } : undefined;
-      this.#vote(request, { kind: 'prepared', missing, batch, work, ...this.#growthOf(intent) });
+      const keepsEventOrder = intent && this.#keepsEventOrder(intent);
+      const growth = this.#growthOf(intent);
+      this.#vote(request, { kind: 'prepared', missing, batch, work, keepsEventOrder, ...growth });
     }
+  }
+
+  /**
+   * T14: an intent logs its events only when it ends. They keep their order (semantics 8.4) if it locks all that a pinned
+   * template can match together with its tuples.
+   */
+  #keepsEventOrder({ effects }: Intent): boolean {
+    const { tuples, definitions } = this.#context.state;
+    return effects.every(({ tuple }) => {
+      const row = tuple === undefined ? noRow : tuples.rowOf(tuple);
+      if (row === noRow) return true;
+      const { definition } = definitions.ofRow(row) ?? {};
+      return definition?.isUnique && !definition.forbidsSplit && definition.tags.length === 1;
+    });
   }
 
   /**

@@ -87,12 +87,12 @@ export class Changes {
     this.#context.propose(command, (outcome) => this.settle(sent, outcome));
   }
 
-  /** Answers a change whose entry was applied. If the entry had no effect, tries again. */
-  settle(sent: SentChange, outcome: Outcome): void {
+  /** Answers a change whose entry was applied. If the entry had no effect, tries again. For the flag, see Prepared. */
+  settle(sent: SentChange, outcome: Outcome, keepsEventOrder = false): void {
     const result = outcome.kind === 'result' ? outcome.result : undefined;
     const { busy, intent } = outcome.kind === 'miss' ? outcome : {};
     if (result?.kind === 'committed' && result.outboxMessages.length > 0)
-      this.#answerCommit(sent, result);
+      this.#answerCommit(sent, result, keepsEventOrder);
     else if (outcome.kind === 'result' || outcome.kind === 'stop') this.answer(sent, outcome);
     else if (busy !== undefined) this.awaitHolder(sent, busy);
     else if (intent !== undefined) {
@@ -185,13 +185,17 @@ export class Changes {
   }
 
   /**
-   * T14: answers a commit whose other partitions may still have their intents. In a space with a quota, it waits for them,
-   * because the next write can need the room that they free.
+   * T14: answers a commit whose other partitions may still have their intents. It waits for them if the events of the
+   * next write could come first, or if that write could need the room that they free in a quota.
    */
-  #answerCommit({ from, message }: SentChange, result: CommittedResult): void {
+  #answerCommit(
+    { from, message }: SentChange,
+    result: CommittedResult,
+    keepsEventOrder: boolean,
+  ): void {
     const { tuplesMax = 0, bytesMax = 0 } =
       this.#context.ports.map.quotas.get(message.change.space) ?? {};
-    const awaited = tuplesMax + bytesMax > 0 ? result.outboxMessages : [];
+    const awaited = tuplesMax + bytesMax > 0 || !keepsEventOrder ? result.outboxMessages : [];
     const { call } = message;
     this.#unanswered.delete(message);
     // Keep only the data that the answer needs. If another partition has no leader, clients repeat

@@ -173,7 +173,6 @@ test('T14: a commit is answered when its home has applied it [15.1]', (t) => {
   const [here, there] = prepared();
   send(there, here);
   t.deepEqual(answers(here), ['10 committed']);
-  t.deepEqual(balances(there), []);
   deliverBetween(here, there);
   t.deepEqual(balances(here, there), [1, 1]);
 });
