@@ -1,10 +1,12 @@
-/** Cuts for tests that split at random, and the kinds that such tests must reach. */
+/** Makes the cuts that tests choose, and names the kinds that random tests must reach. */
 import { CompiledCut, decodeValue, eventTag, keyOf, scheduleTag } from '@tuplet/proto';
-import type { Slot } from '../../src/base/ids.ts';
+import { present } from '../../src/base/assert.ts';
+import type { PartitionId, Slot } from '../../src/base/ids.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import type { Row } from '../../src/core/partition/store/rows.ts';
 import { sampleOf } from '../../src/core/partition-leader/context/load-sample.ts';
 import type { Cut, Split, TagCut } from '../../src/schema/gen/map.ts';
+import type { House } from '../contract/house.ts';
 
 export const cutKinds = [
   'moved whole tags',
@@ -51,4 +53,15 @@ export function wholeTagsCut(
     tags.push({ space, slot, tags: defined?.definition.tags ?? [tag], key: [], hash: 0 });
   }
   return tags.length > 0 ? { slot: 0 as Slot, tags } : undefined;
+}
+
+/** Splits a partition at this cut, and waits for the new layout. */
+export async function splitAt(
+  { server: { map, peerTransport }, node }: House,
+  parent: PartitionId,
+  cut: Cut | undefined,
+): Promise<void> {
+  const command = { kind: 'begin-split', parent, cut: present(cut, 'there is a cut') } as const;
+  for (const { layout } = map.lineage; map.lineage.layout === layout; await node.advance(20))
+    if (map.pendingChange === undefined) peerTransport.change(command, () => undefined);
 }

@@ -378,10 +378,13 @@ test('a tag that cannot split is named with the cure [6.18]', async (t) => {
 
 test('a split by bytes divides a few large tuples, and not many small ones [6.6]', async (t) => {
   const house = await start(t);
-  for (const tag of ['small', 'large']) await house.space.define(tag, { key: 1 });
+  // Otherwise the small tuples with the same hashes would move, too.
+  await house.client.admin.createSpace('spread', { spread: true });
+  const space = house.client.space('spread');
+  for (const tag of ['small', 'large']) await space.define(tag, { key: 1 });
   for (const at of numbers(20)) {
-    await house.space.writeMany(numbers(251).map((id) => ['small', 1_000 * at + id]));
-    await house.space.write(['large', at, 'x'.repeat(500_000)]);
+    await space.writeMany(numbers(251).map((id) => ['small', 1_000 * at + id]));
+    await space.write(['large', at, 'x'.repeat(500_000)]);
   }
   await house.client.admin.splitPartition({ partition: 1 });
   const [, moved = 0] = await tuplesOfPartitions(house);

@@ -1,5 +1,6 @@
 import test from 'ava';
-import { inTurn, type Slice } from '../slice.ts';
+import { HandClock } from '../../../../test/router/bench.ts';
+import { inTurn, Slice } from '../slice.ts';
 
 test('a group that waits behind a busy one gets its turn in the next slice', (t) => {
   const done = [0, 0, 0, 0];
@@ -20,4 +21,22 @@ test('a group that waits behind a busy one gets its turn in the next slice', (t)
     first = inTurn(groups, first, slice, worker);
   }
   t.deepEqual(done, [10, 10, 10, 10]);
+});
+
+test('a group with few but costly calls has the higher load [6.6]', (t) => {
+  const clock = new HandClock();
+  const slice = new Slice(clock);
+  const groups = [
+    { calls: 100, callMs: 1, busyMs: 0 },
+    { calls: 2, callMs: 400, busyMs: 0 },
+  ];
+  slice.begin(1_000);
+  inTurn(groups, 0, slice, {
+    wants: ({ calls }) => calls > 0,
+    work: (group) => {
+      group.calls -= 1;
+      clock.advance(group.callMs);
+    },
+  });
+  t.like(groups, [{ busyMs: 100 }, { busyMs: 800 }]);
 });

@@ -1,6 +1,7 @@
+import { fieldPaths } from '@tuplet/proto';
 import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
-import type { NodeId, PartitionId } from '../../../base/ids.ts';
+import type { NodeId, PartitionId, Slot, SpaceId } from '../../../base/ids.ts';
 import { ChangingCluster } from '../../../core/cluster/test/testing-changes.ts';
 import { PlannedCluster } from '../../../core/cluster/test/testing-placement.ts';
 import { LayoutPlanner } from '../layout-planner.ts';
@@ -68,4 +69,34 @@ test('a wall clock that jumps ahead does not undo a split early [6.6]', (t) => {
   clock.advance(3_600_000);
   planner.merge(watch);
   t.is(cluster.map.pendingChange?.child, child);
+});
+
+/** Whether a busy partition splits, if its leader finds a cut at this hash. One node has room. */
+async function splitsAt(hash: number, nodeCount: number): Promise<boolean> {
+  const cluster = new PlannedCluster(Array<string>(nodeCount).fill(''), 1, 3);
+  const key = hash === 0 ? [] : fieldPaths.slice(1, 2);
+  const tags = [{ space: 1 as SpaceId, slot: 0 as Slot, tags: ['job'], key, hash }];
+  const planner = new LayoutPlanner({
+    clock: new HandClock(),
+    cluster: cluster.map,
+    planSplit: async () => ({ kind: 'plan-split', cut: { slot: 0 as Slot, tags }, text: '' }),
+    change: (command, answer) => answer(cluster.apply(command)),
+    onPlanned: () => undefined,
+    onBlocked: () => undefined,
+  });
+  const memory = { memoryUsedBytes: 0, memoryLimitBytes: gib };
+  await planner.poll({
+    expect: () => undefined,
+    loads: new Map([[1 as PartitionId, { bytes: 0, cpuShare: 0.6 }]]),
+    nodes: new Map(
+      [...cluster.alive].map((id) => [id, { ...memory, busyShare: id === 1 ? 0.8 : 0.2 }]),
+    ),
+  } as Partial<LoadWatch> as LoadWatch);
+  return cluster.map.pendingChange !== undefined;
+}
+
+test('on three nodes, a busy partition splits between tags, but not between keys [6.6]', async (t) => {
+  t.true(await splitsAt(0, 3));
+  t.false(await splitsAt(100, 3));
+  t.true(await splitsAt(100, 4));
 });
