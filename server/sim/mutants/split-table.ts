@@ -67,6 +67,12 @@ export const splitMutants: readonly Mutant[] = [
   ),
   // Y3
   one(
+    'a split leaves the tuples of a whole tag in the parent',
+    division,
+    'return Boolean(moved);',
+    'return false;',
+  ),
+  one(
     'a child lacks the results of changes in sessions',
     division,
     'child.sessions.add({ session, sequence }, record);',

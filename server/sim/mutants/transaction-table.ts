@@ -152,4 +152,38 @@ export const transactionMutants: readonly Mutant[] = [
       'false',
     ),
   ),
+  one(
+    'T13: a read ignores the flushed changes',
+    `${leader}/transactions/kept-runs.js`,
+    'return kept.run;',
+    'const run = new Run(this.#context, space, false); run.add(changes, earlier); return run;',
+  ),
+  tested(
+    'server/dist/test/contract/long-transactions.test.js',
+    one(
+      'T13: a plan is continued although one of its tuples has changed',
+      `${leader}/transactions/run.js`,
+      'openReads.areValid(this.#watches)',
+      'true',
+    ),
+  ),
+  tested(
+    'server/dist/test/contract/answered-commits.test.js',
+    one(
+      'T14: a take passes an earlier intent',
+      `${leader}/tuples/earlier-intents.js`,
+      'state.intents.count === 0',
+      'true',
+    ),
+  ),
+  {
+    ...one(
+      'T14: a commit is answered before events that a later call can pass',
+      `${leader}/tuples/changes.js`,
+      '!keepsEventOrder',
+      'false',
+    ),
+    world: 'cluster',
+    profile: 'splits',
+  },
 ];

@@ -71,7 +71,7 @@ test('a wall clock that jumps ahead does not undo a split early [6.6]', (t) => {
   t.is(cluster.map.pendingChange?.child, child);
 });
 
-/** Whether a busy partition splits, if its leader finds a cut at this hash. One node has room. */
+/** Whether a busy partition splits, if its leader finds a cut at this hash. Only one node is busy. */
 async function splitsAt(hash: number, nodeCount: number): Promise<boolean> {
   const cluster = new PlannedCluster(Array<string>(nodeCount).fill(''), 1, 3);
   const key = hash === 0 ? [] : fieldPaths.slice(1, 2);
@@ -84,12 +84,13 @@ async function splitsAt(hash: number, nodeCount: number): Promise<boolean> {
     onPlanned: () => undefined,
     onBlocked: () => undefined,
   });
+  const busy = cluster.map.placement(1 as PartitionId)?.replicas[0]?.node;
   const memory = { memoryUsedBytes: 0, memoryLimitBytes: gib };
   await planner.poll({
     expect: () => undefined,
     loads: new Map([[1 as PartitionId, { bytes: 0, cpuShare: 0.6 }]]),
     nodes: new Map(
-      [...cluster.alive].map((id) => [id, { ...memory, busyShare: id === 1 ? 0.8 : 0.2 }]),
+      [...cluster.alive].map((id) => [id, { ...memory, busyShare: id === busy ? 0.8 : 0.2 }]),
     ),
   } as Partial<LoadWatch> as LoadWatch);
   return cluster.map.pendingChange !== undefined;
