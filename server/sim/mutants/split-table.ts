@@ -67,6 +67,12 @@ export const splitMutants: readonly Mutant[] = [
   ),
   // Y3
   one(
+    'a split leaves the tuples of a whole tag in the parent',
+    division,
+    'return Boolean(moved);',
+    'return false;',
+  ),
+  one(
     'a child lacks the results of changes in sessions',
     division,
     'child.sessions.add({ session, sequence }, record);',
@@ -123,8 +129,8 @@ export const splitMutants: readonly Mutant[] = [
   one(
     'a parent keeps the delivered tuples that belong to its child',
     forward,
-    'const tuples = movedBy(cut, staying);',
-    'const tuples = new Set();',
+    'compiled.moves(space, slot, bytes, offsets.scan(bytes))',
+    'false',
   ),
   // Y8
   tested(
