@@ -12,7 +12,7 @@ const jobs = ['job', m.int, m.int] as const;
 /** In real ms. A call that does not wait for the outcome ends much sooner. */
 const heldMs = 100;
 
-/** Only a commit of records is answered early. */
+/** A commit of records is answered early without a lock on their tag. */
 async function start(t: ExecutionContext, priority?: number): Promise<House> {
   const house = await startHouse(t);
   await house.space.define('job', { key: 1, unique: true, ...(priority && { priority }) });
@@ -25,7 +25,6 @@ async function rightAfter<Result>(
   { node, space, server }: House,
   change: (tx: Transaction) => unknown,
   call: () => Promise<Result>,
-  isEarly = true,
 ): Promise<Result> {
   await space.write(['ledger', 0]);
   const { receive } = OutboxMessages.prototype;
@@ -40,12 +39,10 @@ async function rightAfter<Result>(
     OutboxMessages.prototype.receive = function (message) {
       held.push(() => receive.call(this, message));
     };
-    const committing = space.transact(async (tx) => {
+    await space.transact(async (tx) => {
       await change(tx);
       tx.increment(['ledger', m.int], 1);
     });
-    if (!isEarly) await Promise.race([committing, pause(heldMs).then(release)]);
-    await committing;
     const calling = call();
     await Promise.race([calling, pause(heldMs)]);
     release();
@@ -163,7 +160,63 @@ for (const [name, definition] of Object.entries({
       const events = space.notify(['job', m.int, 0]);
       await events.ready;
       const write = (tx: Transaction): void => tx.write(['job', 1, 0]);
-      await rightAfter(t, house, write, () => space.write(['job', 2, 0]), false);
+      await rightAfter(t, house, write, () => space.write(['job', 2, 0]));
       t.like((await events[Symbol.asyncIterator]().next()).value, { tuple: ['job', 1, 0] });
     },
   );
+
+test.serial('the event of a record comes first for a named reader, too [12.3]', async (t) => {
+  const house = await start(t);
+  const { space } = house;
+  await space.readers.create('audit', jobs, { kinds: ['written'] });
+  await rightAfter(
+    t,
+    house,
+    (tx) => tx.write(['job', 1, 0]),
+    () => space.write(['job', 2, 0]),
+  );
+  const events = ['tuplet/event', 'audit', m.any, m.list(...jobs), m.rest] as const;
+  t.deepEqual((await advanceUntil(house.node, space.take(events)))[3], ['job', 1, 0]);
+});
+
+test.serial(
+  'the completion of a job is answered before its partition has the outcome [15.1]',
+  async (t) => {
+    const house = await startHouse(t);
+    const { space } = house;
+    await space.write(['job', 1, 0]);
+    const claim = await space.claim(jobs);
+    const finish = (tx: Transaction): void => {
+      tx.complete(claim);
+      tx.write(['result', 1]);
+    };
+    const tags = () => space.readMany([m.oneOf('job', 'result'), m.rest]);
+    t.deepEqual(await rightAfter(t, house, finish, tags), [['result', 1]]);
+  },
+);
+
+test.serial('concurrent commits keep the order of their events [8.4]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['ledger', 0]);
+  const events = space.notify(jobs);
+  await events.ready;
+  const rounds = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9];
+  const writeAll = async (writer: number): Promise<void> => {
+    for (const round of rounds) {
+      await space.transact((tx) => {
+        tx.increment(['ledger', m.int], 1);
+        tx.write(['job', writer, 2 * round]);
+      });
+      await space.write(['job', writer, 2 * round + 1]);
+    }
+  };
+  const writers = [0, 1, 2];
+  await Promise.all(writers.map(writeAll));
+  const next = writers.map(() => 0);
+  for await (const { tuple } of events) {
+    const [writer, number] = [Number(tuple[1]), Number(tuple[2])];
+    t.is(number, next[writer] ?? 0);
+    next[writer] = number + 1;
+    if (next.every((count) => count === 2 * rounds.length)) break;
+  }
+});

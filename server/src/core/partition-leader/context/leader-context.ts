@@ -161,9 +161,14 @@ export class LeaderContext {
     this.parked.unpark(settle);
   }
 
+  /** Number of entries that are proposed, but not yet applied. */
+  get entriesInFlight(): number {
+    return this.#proposed - this.#applied;
+  }
+
   /** Whether an entry would not be the next one that is applied. */
   get hasEntriesInFlight(): boolean {
-    return this.#applied < this.#proposed || this.#waiting.length > 0;
+    return this.entriesInFlight > 0 || this.#waiting.length > 0;
   }
 
   /** Calls `run` when the entries that are proposed so far are applied. That can be now. */

@@ -2,6 +2,7 @@
  * The participant in two-phase commit: prepares parts, votes, and asks homes about unresolved intents (protocol T3, T5,
  * T10).
  */
+
 import { flatMap, merge } from '../../../base/collections.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import type { Prepare, Prepared, Verdict } from '../../../schema/gen/coordination.ts';
@@ -9,12 +10,12 @@ import type { AttemptId, Intent } from '../../../schema/gen/log.ts';
 import { partWork } from '../../partition/entry-work.ts';
 import { nameOf } from '../../partition/store/intents.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
-import { noRow } from '../../partition/store/rows.ts';
 import { rejectionOfSpace } from '../context/admission.ts';
 import { awaitClient } from '../context/awaiting.ts';
 import { growthOfIntent } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
+import { eventOrderLock } from './event-order.ts';
 import { withoutMovedClaims } from './moved-claims.ts';
 import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
 
@@ -37,6 +38,10 @@ interface Preparing extends PartRequest {
   heardAtMs: number;
   /** The work of its entry. 0 if an earlier leader has logged that. */
   work: number;
+  /** False only during its first decision. */
+  hasWaited: boolean;
+  /** Set if its entry locks its tags: the number of its templates, including that lock. */
+  templateCount?: number | undefined;
 }
 
 export class Participant {
@@ -103,11 +108,13 @@ export class Participant {
         missing,
         heardAtMs: nowMs,
         work: 0,
+        hasWaited: false,
         isCancelled: false,
       };
       this.#preparing.set(nameOf(attempt), request);
       if (state.intents.get(attempt) === undefined) this.#decide(request);
       else this.#confirm(request);
+      request.hasWaited = true;
     }
   }
 
@@ -133,7 +140,7 @@ export class Participant {
 
   #decide(request: Preparing): void {
     this.#parts.decide(request, (verdict) => {
-      if (verdict.kind === 'ready') this.#log(request, verdict);
+      if (verdict.kind === 'ready') this.#log(request, this.#withTagsLocked(request, verdict));
       else if (verdict.kind !== 'busy' || !this.#awaitsHolder(request, verdict.tuple))
         // L2: an outdated leader may have missed a tuple.
         this.#context.ports.confirm(() => this.#vote(request, verdict));
@@ -151,6 +158,33 @@ export class Participant {
     if (nowMs >= request.busyEndMs) return false;
     awaitClient(this.#context, tuple, request.busyEndMs, () => this.#decide(request));
     return true;
+  }
+
+  /** T14: lets a part lock its tags, so that its home can answer early. Only while no other call would have to wait. */
+  #withTagsLocked(request: Preparing, ready: ReadyPart): ReadyPart {
+    const { state, partition } = this.#context;
+    request.templateCount = undefined;
+    if (request.message.attempt.home === partition || !this.#isAlone(request)) return ready;
+    const lock = eventOrderLock(state, ready.footprint);
+    if (typeof lock === 'string') return ready;
+    const { checks = { since: state.appliedIndex, tuples: [], absent: [], templates: [] } } =
+      ready.part;
+    const templates = [...checks.templates, lock];
+    request.templateCount = templates.length;
+    return merge(ready, { part: merge(ready.part, { checks: merge(checks, { templates }) }) });
+  }
+
+  /** Whether the part has not waited, and the partition has no other work except the end of earlier intents. */
+  #isAlone({ space, hasWaited }: Preparing): boolean {
+    const { state, parked, endingIntents, entriesInFlight } = this.#context;
+    if (hasWaited || this.#preparing.size > 1 || parked.count > 0) return false;
+    const intents = state.intents.inSpace(space);
+    const isHandingOver = state.tuples.counts(space).handed > 0;
+    return (
+      !isHandingOver &&
+      entriesInFlight <= intents.length &&
+      intents.every((intent) => endingIntents.has(intent))
+    );
   }
 
   #log(request: Preparing, ready: ReadyPart): void {
@@ -181,24 +215,13 @@ export class Participant {
       const { message, missing, work } = request;
       const ids = message.isBatch && intent && flatMap(intent.effects, ({ tuple }) => tuple ?? []);
       const batch = ids ? { ids } : undefined;
-      const keepsEventOrder = intent && this.#keepsEventOrder(intent);
+      const keepsEventOrder =
+        intent &&
+        (intent.templates.length === request.templateCount ||
+          eventOrderLock(state, intent) === 'needless');
       const growth = this.#growthOf(intent);
       this.#vote(request, { kind: 'prepared', missing, batch, work, keepsEventOrder, ...growth });
     }
-  }
-
-  /**
-   * T14: an intent logs its events only when it ends. They keep their order (semantics 8.4) if it locks all that a pinned
-   * template can match together with its tuples.
-   */
-  #keepsEventOrder({ effects }: Intent): boolean {
-    const { tuples, definitions } = this.#context.state;
-    return effects.every(({ tuple }) => {
-      const row = tuple === undefined ? noRow : tuples.rowOf(tuple);
-      if (row === noRow) return true;
-      const { definition } = definitions.ofRow(row) ?? {};
-      return definition?.isUnique && !definition.forbidsSplit && definition.tags.length === 1;
-    });
   }
 
   /**

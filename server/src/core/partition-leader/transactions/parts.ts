@@ -255,7 +255,7 @@ export class Parts {
     const footprint = footprintOf(state, space, planned.plan, checks);
     const overdue = state.intents.overdueIn(footprint);
     const intent = state.intents.blockerOf(footprint) ?? state.intents.protectorOf(overdue);
-    if (intent !== undefined && intent !== follows)
+    if (intent !== undefined && intent !== follows && !this.#canFollow(request, intent))
       return this.#awaitIntent(request, intent, footprint, next);
     if (overdue !== noRow) {
       if (next.mayWait()) parked.parkUntil(nowMs + graceMs, next.again);
