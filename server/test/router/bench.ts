@@ -87,7 +87,7 @@ export interface Sent {
 export const space: SpaceRecord = {
   id: 1 as SpaceId,
   name: 'jobs',
-  settings: { like: undefined, tupleBytesMax: 1_048_576 },
+  settings: { isSpread: true, like: undefined, tupleBytesMax: 1_048_576 },
   routingName: 'jobs',
   createdAtMs: 0 as TimestampMs,
 };

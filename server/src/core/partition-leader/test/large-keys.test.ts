@@ -35,7 +35,7 @@ import {
 const keyBytes = 500_000;
 const jobCount = 80;
 const keys = { space: testSpace, tags: ['job'], key: fieldPaths.slice(1, 2), hash: 0 };
-const keyCut = { slot: testSlot, keys };
+const keyCut = { slot: testSlot, tags: [{ ...keys, slot: testSlot }] };
 const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
 const order = { field: fieldPaths[1] as FieldPath, isDescending: false };
 const byKey = query(template('job', any), { order });

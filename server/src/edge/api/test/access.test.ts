@@ -78,6 +78,7 @@ const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
   ],
   [['take', 'write'], { kind: 'renew', value: { space, tupleId: claim.tupleId } }],
   ['any', commit()],
+  [['write'], { kind: 'flush', value: committing(space, result) }],
   [['write'], commit(result)],
   [['take', 'write'], commit(adding(template('job', 1)))],
   [['take'], commit({ kind: 'complete', value: claim })],
@@ -306,6 +307,8 @@ test('an observer sees the load of its spaces, but no tuples', async (t) => {
 
 test('a user with few rights can neither merge partitions nor see the tags of merged ones [10.6]', async (t) => {
   const { address, admin, user } = await start(t);
+  await admin.admin.dropSpace(space);
+  await admin.admin.createSpace(space, { spread: false });
   const records = admin.space(space);
   await records.define('secret', { key: 1 });
   await admin.admin.splitPartition({ space, tag: 'secret' });
@@ -315,8 +318,8 @@ test('a user with few rights can neither merge partitions nor see the tags of me
   const closedGroups = async () =>
     (await bare.call(contract.AdminService.methods.describeCluster, { withSpaces: true }))
       .closedGroups;
-  // The error repeats the tags, and the router merges if it finds this text in an error.
-  const tags = ['secret', notMerged, 'a', 'b', 'c'].map((each) => encodeValue(each));
+  // The router merges if it finds this text in an error.
+  const tags = ['secret', 'other'].map((each) => encodeValue(each));
   const failure = await bare.failure(methods.define, { space, definition: { tags } });
   t.true(failure.message.includes(notMerged));
   t.deepEqual(await closedGroups(), []);

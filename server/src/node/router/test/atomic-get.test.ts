@@ -14,7 +14,7 @@ function getAcross() {
   const split = {
     parent,
     child,
-    cut: { slot, keys },
+    cut: { slot, tags: [{ ...keys, slot }] },
     index,
     revision: index,
     counter: 1,

@@ -18,7 +18,7 @@ const key = fieldPaths.slice(1, 2);
 const jobs = { name: space.name };
 
 function splitBench(): RouterBench {
-  const cut = { slot, keys: { space: space.id, tags: ['account'], key, hash: 2 ** 31 } };
+  const cut = { slot, tags: [{ space: space.id, slot, tags: ['account'], key, hash: 2 ** 31 }] };
   const index = 100 as LogIndex;
   const split = { parent, child, cut, index, revision: index, counter: 100, layout: 1 };
   return new RouterBench({ splits: [split] });

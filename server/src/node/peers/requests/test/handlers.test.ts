@@ -38,7 +38,11 @@ test('slow listings for the streams of another node each get their own turn', (t
 
 test('slow reports of waiting calls each get their own turn', (t) => {
   const clock = new HandClock();
-  const host = { map: { cluster: { placements: () => [] } }, replicaSizes: () => [] };
+  const host = {
+    map: { cluster: { placements: () => [] } },
+    replicaSizes: () => [],
+    afterCommits: (_: unknown, run: () => void) => run(),
+  };
   const options = { clock, host, reachable: () => new Set(), load: () => clock.stall(100) };
   const handlers = peerHandlers(options as unknown as PeerHandlersOptions);
   const request = { kind: 'read-status', ...noDetails, withWaiting: true } as const;
