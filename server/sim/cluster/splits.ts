@@ -222,10 +222,12 @@ export class Splits {
     return child && { kind: 'split', parent, child, layout: layout + 1 };
   }
 
-  #plan({ partitions, initialPartitions }: Lineage): Plan | undefined {
-    // Children often have only one tag, so the initial partitions have more to divide.
+  #plan({ partitions, initialPartitions, splits }: Lineage): Plan | undefined {
+    // Children often have only one tag, so the initial partitions have more to divide. The newest child gets
+    // cuts on top of its own.
+    const newest = [splits.at(-1)?.child ?? (1 as PartitionId)];
     const parent = this.#random.pick(
-      this.#random.pick([partitionIds(initialPartitions), partitions]),
+      this.#random.pick([partitionIds(initialPartitions), partitions, newest]),
     );
     const host = this.#cluster.leaderOf(parent)?.host;
     const cut = host?.epochOf(parent) === undefined ? undefined : this.#cutOf(host, parent);

@@ -410,7 +410,10 @@ export class ClusterWorld {
       const { doneBlockBytes } =
         this.#meshed === undefined ? spillingOf(this.settings.base.seed) : noSpilling;
       const settings = spaceSettingsOf(space, doneBlockBytes !== undefined);
-      host.map.change({ kind: 'create-space', name, settings }, () => undefined);
+      // Some runs leave it to their splits to divide the spaces, as in production.
+      const isDivided = this.settings.splitsMax > 0 && this.settings.base.seed % 3 === 0;
+      const placed = isDivided && !settings.like ? { ...settings, isSpread: false } : settings;
+      host.map.change({ kind: 'create-space', name, settings: placed }, () => undefined);
       break;
     }
     if (this.#initialMembers.every((node) => node.knowsSpaces)) return;

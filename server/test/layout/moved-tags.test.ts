@@ -8,10 +8,13 @@ import test, { type ExecutionContext } from 'ava';
 import { present } from '../../src/base/assert.ts';
 import type { PartitionId, Slot } from '../../src/base/ids.ts';
 import { routingOf } from '../../src/core/cluster/space-checks.ts';
+import { type RunningNode, startNode } from '../../src/lifecycle/node.ts';
+import { startTestNode } from '../../src/testing.ts';
 import { advanceUntil, type House, jobs, startHouse } from '../contract/house.ts';
 import { runCommand } from '../process/command.ts';
 import { ServerProcess } from '../process/server-process.ts';
-import { splitAt } from './cuts.ts';
+import { churned } from './churn.ts';
+import { cutKinds, kindsOfCut, splitAt } from './cuts.ts';
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
 
@@ -188,4 +191,35 @@ test('a backup and an export have the tags that have moved, with their newest de
   t.deepEqual(await linesOf('after', restoredUrl), exported);
   await using restored = await connect(restoredUrl);
   for (const tag of tags) t.deepEqual(await restored.space('default').get(tag, 7), [tag, 7]);
+});
+
+test('the churn makes and undoes each kind of cut, and no tuple is lost [6.17]', async (t) => {
+  const lacking = new Set<string>(cutKinds);
+  const tags = ['mail', 'sms', 'push'];
+  // A node has only 255 numbers for partitions.
+  while (lacking.size > 0) {
+    let map: RunningNode['map'] | undefined;
+    await using node = await startTestNode(
+      { partitions: 1, spreadsKeys: false },
+      async (options) => {
+        const started = await startNode(options);
+        map = started.map;
+        return { ...started, ...churned(started, () => 5) };
+      },
+    );
+    const space = (await node.connect()).space('default');
+    for (const tag of tags) await space.define(tag, { key: 1 });
+    await space.writeMany(tags.flatMap((tag) => numbers(20).map((id) => [tag, id])));
+    const lineage = () => present(map, 'the node has started').lineage;
+    const kinds = new Map<number, readonly string[]>();
+    while (lacking.size > 0 && lineage().layout < 100) {
+      t.is(await advanceUntil(node, space.count([m.string, m.int])), 60);
+      const { splits, merges } = lineage();
+      for (const [at, { layout, cut }] of splits.entries())
+        kinds.set(layout, kindsOfCut(cut, splits.slice(0, at)));
+      for (const { split } of merges)
+        for (const kind of kinds.get(split.layout) ?? []) lacking.delete(kind);
+    }
+    t.log(`${lineage().layout} splits and merges`);
+  }
 });

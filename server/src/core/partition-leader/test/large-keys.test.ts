@@ -34,7 +34,7 @@ import {
 
 const keyBytes = 500_000;
 const jobCount = 80;
-const keys = { space: testSpace, tags: ['job'], key: fieldPaths.slice(1, 2), hash: 0 };
+const keys = { space: testSpace, tags: ['job'], key: fieldPaths.slice(1, 2), hash: 1 };
 const keyCut = { slot: testSlot, tags: [{ ...keys, slot: testSlot }] };
 const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
 const order = { field: fieldPaths[1] as FieldPath, isDescending: false };
