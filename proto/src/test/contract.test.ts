@@ -95,8 +95,9 @@ test('fields keep their names, and missing fields get their defaults', (t) => {
         value: { sessionId: 2 ** 53 - 1, sequence: 0, lowWatermark: 0 },
       },
     },
-    items: [{ tuple, lease: null, delay: null }],
+    items: [{ tuple, lease: null, delay: null, trace: null }],
     trace: null,
+    isShared: false,
   });
   const seen = runtime.lookupType('tuplet.v1.WriteRequest').decode(bytes).toJSON();
   t.deepEqual(Reflect.get(seen, 'space'), 'jobs');
@@ -105,6 +106,7 @@ test('fields keep their names, and missing fields get their defaults', (t) => {
     operation: null,
     items: [],
     trace: null,
+    isShared: false,
   });
 });
 

@@ -54,37 +54,40 @@ const loops: Record<string, (tx: Transaction, at: number) => Promise<void>> = {
 };
 
 for (const [name, step] of Object.entries(loops))
-  test.serial(`a loop of ${name} sends and plans each change a few times at most`, async (t) => {
-    const house = await startHouse(t);
-    await withRecords(house, 400);
-    const cost = { plans: 0, bytes: 0 };
-    const [{ add }, { call }] = [Plan.prototype, Router.prototype];
-    t.teardown(() => {
-      Plan.prototype.add = add;
-      Router.prototype.call = call;
-    });
-    Plan.prototype.add = function (change) {
-      cost.plans += 1;
-      return add.call(this, change);
-    };
-    Router.prototype.call = function (request, ...rest) {
-      cost.bytes += requestBytes(request);
-      return call.call(this, request, ...rest);
-    };
-    const costOf = async (steps: number): Promise<typeof cost> => {
-      const stop = new Error('enough');
-      const running = transactCalmly(house, async (tx) => {
-        Object.assign(cost, { plans: 0, bytes: 0 });
-        for (const at of range(steps)) await step(tx, at);
-        throw stop;
+  test.serial(
+    `a loop of ${name} sends and plans each change a few times at most [15.2]`,
+    async (t) => {
+      const house = await startHouse(t);
+      await withRecords(house, 400);
+      const cost = { plans: 0, bytes: 0 };
+      const [{ add }, { call }] = [Plan.prototype, Router.prototype];
+      t.teardown(() => {
+        Plan.prototype.add = add;
+        Router.prototype.call = call;
       });
-      await t.throwsAsync(running, { is: stop });
-      return { ...cost };
-    };
-    const [short, long] = [await costOf(100), await costOf(400)];
-    t.true(long.bytes < 5 * short.bytes, `${short.bytes} bytes, and then ${long.bytes}`);
-    t.true(long.plans <= 5 * short.plans, `${short.plans} plans, and then ${long.plans}`);
-  });
+      Plan.prototype.add = function (change) {
+        cost.plans += 1;
+        return add.call(this, change);
+      };
+      Router.prototype.call = function (request, ...rest) {
+        cost.bytes += requestBytes(request);
+        return call.call(this, request, ...rest);
+      };
+      const costOf = async (steps: number): Promise<typeof cost> => {
+        const stop = new Error('enough');
+        const running = transactCalmly(house, async (tx) => {
+          Object.assign(cost, { plans: 0, bytes: 0 });
+          for (const at of range(steps)) await step(tx, at);
+          throw stop;
+        });
+        await t.throwsAsync(running, { is: stop });
+        return { ...cost };
+      };
+      const [short, long] = [await costOf(100), await costOf(400)];
+      t.true(long.bytes < 5 * short.bytes, `${short.bytes} bytes, and then ${long.bytes}`);
+      t.true(long.plans <= 5 * short.plans, `${short.plans} plans, and then ${long.plans}`);
+    },
+  );
 
 test.serial('the reads of a long transaction see exactly its earlier changes [15.2]', async (t) => {
   const house = await startHouse(t);

@@ -40,7 +40,7 @@ async function outcomesOf(calls: readonly Promise<unknown>[]): Promise<string[]>
   return settled.map((each) => (each.status === 'fulfilled' ? 'ok' : each.reason.reason));
 }
 
-test('64 concurrent writes, or equal takes, need at most 4 log entries', async (t) => {
+test('64 concurrent writes, or equal takes, need at most 4 log entries [4.4]', async (t) => {
   const house = await warmHouse(t);
   const { space } = house;
   const all = numbers(64);
@@ -66,7 +66,7 @@ test('64 concurrent writes, or equal takes, need at most 4 log entries', async (
   }
 });
 
-test('a loop of takes needs one log entry for each tuple and its receipt', async (t) => {
+test('a loop of takes needs one log entry for each tuple and its receipt [4.18]', async (t) => {
   const house = await warmHouse(t);
   const { space, client } = house;
   await space.writeMany(numbers(100).map((id) => ['task', id]));
@@ -79,7 +79,7 @@ test('a loop of takes needs one log entry for each tuple and its receipt', async
   t.is(await (await house.sdkClient()).space(space.name).count(tasks), 0);
 });
 
-test('each of several concurrent writes gets its own id, revision and lease', async (t) => {
+test('each of several concurrent writes gets its own id, revision and lease [4.4]', async (t) => {
   const { space, client } = await startHouse(t);
   await splitTag(client, space.name, 'task');
   const written = await Promise.all(
@@ -90,7 +90,7 @@ test('each of several concurrent writes gets its own id, revision and lease', as
   for (const [id, own] of written.entries()) t.like(metaOf(await space.read(['task', id])), own);
 });
 
-test('a write that fails does not fail those that were sent with it', async (t) => {
+test('a write that fails does not fail those that were sent with it [4.4]', async (t) => {
   const { space } = await startHouse(t);
   await space.define('task', { key: 1, unique: true });
   await space.write(['task', 1]);
@@ -101,7 +101,7 @@ test('a write that fails does not fail those that were sent with it', async (t) 
   t.is(await space.count(tasks), 5);
 });
 
-test('a write that must wait does not hold up those that were sent with it', async (t) => {
+test('a write that must wait does not hold up those that were sent with it [4.4]', async (t) => {
   const { space, bare } = await startHouse(t);
   await space.define('task', { key: 1, unique: true });
   await space.write(['task', 1]);
@@ -115,14 +115,14 @@ test('a write that must wait does not hold up those that were sent with it', asy
   t.deepEqual(await outcomesOf([blocked]), ['CANCELLED']);
 });
 
-test('concurrent writes fill a quota, although they do not all fit', async (t) => {
+test('concurrent writes fill a quota, although they do not all fit [4.4]', async (t) => {
   const { space, client } = await startHouse(t, exactQuotas);
   await client.admin.setSpaceQuotas(space.name, { maxTuples: 3 });
   const writes = numbers(5).map((id) => space.write(['task', id], { timeoutMs: 1_000 }));
   t.is((await outcomesOf(writes)).filter((outcome) => outcome === 'ok').length, 3);
 });
 
-test('takes that find too few tuples wait for more, in their order', async (t) => {
+test('takes that find too few tuples wait for more, in their order [4.4]', async (t) => {
   const { space } = await startHouse(t);
   await space.write(['task', 0]);
   const takes = numbers(4).map(() => space.take(tasks));
@@ -136,7 +136,7 @@ test('takes that find too few tuples wait for more, in their order', async (t) =
   t.deepEqual(found, [['task', 4], undefined, undefined]);
 });
 
-test('aborting one of several takes loses no tuple, and ends no other take', async (t) => {
+test('aborting one of several takes loses no tuple, and ends no other take [4.4]', async (t) => {
   const { space } = await warmHouse(t);
   for (const stock of [0, 1, 2, 3]) {
     for (const id of numbers(stock)) await space.write(['task', id]);
@@ -155,7 +155,7 @@ test('aborting one of several takes loses no tuple, and ends no other take', asy
   }
 });
 
-test('a write that times out before any server was reached is definite, and the others go on', async (t) => {
+test('a write that times out before any server was reached is definite, and the others go on [4.4]', async (t) => {
   const { space, node } = await warmHouse(t);
   await node.close();
   await t.throwsAsync(space.count(tasks, { timeoutMs: 200 }));
@@ -169,7 +169,7 @@ test('a write that times out before any server was reached is definite, and the 
   t.like(await t.throwsAsync(patient), { reason: 'CANCELLED', definite: true });
 });
 
-test('closing the client completes writes that must be sent again alone', async (t) => {
+test('closing the client completes writes that must be sent again alone [4.4]', async (t) => {
   const { space, client } = await startHouse(t);
   await space.define('task', { key: 1, unique: true });
   const outcomes = outcomesOf([1, 1, 2].map((id) => space.write(['task', id])));

@@ -412,15 +412,16 @@ test('while a receiver is down, few calls can wait for it, and no result is lost
   put(here, newTuple('job', 1));
   claim(here, session, 1);
   const change = changeOf(claimed(here), completeFar(1));
-  for (let call = 1; call <= 3; call += 1) {
+  // The first call is answered early (T14). Its repetitions wait for the delivery.
+  for (let call = 1; call <= 4; call += 1) {
     here.receive(2, mutate(here, operation(session, 2), change, { call }));
     if (call === 1) exchangeVotes(here, there);
   }
-  t.like(here.take('rejected'), [{ reason: 'WAITERS_EXHAUSTED', inDoubt: true, call: 3 }]);
+  t.like(here.take('rejected'), [{ reason: 'WAITERS_EXHAUSTED', inDoubt: true, call: 4 }]);
   deliverBetween(here, there);
   t.deepEqual(
     here.take('result').map(({ call }) => call),
-    [1, 2],
+    [1, 2, 3],
   );
   t.is(there.state.tuples.counts(testSpace).ready, 1);
 });
