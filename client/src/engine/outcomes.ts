@@ -141,12 +141,16 @@ export class Outcomes implements SharedCallHost {
     member.succeed();
   }
 
-  release(member: Operation): void {
+  detach(member: Operation): void {
     if (member.stage === 'ended') return;
+    member.stage = 'paused';
     member.sharedCall = undefined;
     member.partition = undefined;
-    if (member.cancelError === undefined) member.lane?.enqueue(member);
-    else this.giveUp(member, member.cancelError);
+    if (member.cancelError !== undefined) this.giveUp(member, member.cancelError);
+  }
+
+  sendAlone(member: Operation): void {
+    if (member.stage !== 'ended') member.lane?.enqueue(member);
   }
 
   /** The other members continue alone, unless a write may already have had an effect. */

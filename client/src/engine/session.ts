@@ -209,6 +209,12 @@ export class Session {
     this.#raiseLowWatermark();
   }
 
+  /** Whether the return of a take is unconfirmed. If so, `returned` replaces the function that `leave` has got. */
+  awaitsReturn(sequence: number, returned: () => void): boolean {
+    if (this.#returning.has(sequence)) this.#returning.set(sequence, returned);
+    return this.#returning.has(sequence);
+  }
+
   #raiseLowWatermark(): void {
     while (this.lowWatermark < this.nextSequence && !this.#isOpen(this.lowWatermark))
       this.lowWatermark += 1;

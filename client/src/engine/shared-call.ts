@@ -3,7 +3,7 @@
  * only handles the easy case. It never waits, and each member that it cannot serve is then sent alone.
  */
 import { malformed, manyMax } from '@tuplet/proto';
-import type { TakeRequestInit, WriteRequestInit } from '@tuplet/proto/contract';
+import type { CallInit, TakeRequestInit, WriteRequestInit } from '@tuplet/proto/contract';
 import { errorFor, type TupletError } from '../error.ts';
 import { Operation, type OperationInput, type Responses } from './operation.ts';
 
@@ -14,8 +14,10 @@ const sharedBytesMax = 262_144;
 export interface SharedCallHost {
   /** Ends a member that has read its part of the answer. */
   succeed(member: Operation): void;
-  /** Lets a member continue alone, unless it was cancelled. */
-  release(member: Operation): void;
+  /** Pauses a member that must continue alone. Ends it if it was cancelled. */
+  detach(member: Operation): void;
+  /** Sends a detached member, unless it has ended. */
+  sendAlone(member: Operation): void;
   fail(member: Operation, error: TupletError): void;
 }
 
@@ -104,11 +106,17 @@ export abstract class SharedCall<
     return this.#count > 0;
   }
 
-  /** Lets a member continue alone. Its errors remain indefinite if this call may have acted. */
+  /** Lets a member continue alone. */
   protected release(member: Operation, isUndone: boolean): void {
+    this.detach(member, isUndone);
+    this.host.sendAlone(member);
+  }
+
+  /** The errors of the member remain indefinite if this call may have acted. */
+  protected detach(member: Operation, isUndone: boolean): void {
     member.actedBefore ||= !isUndone;
     if (this.lastError?.retryable) member.lastError = this.lastError;
-    this.host.release(member);
+    this.host.detach(member);
   }
 }
 
@@ -150,11 +158,20 @@ class SharedWrite extends SharedCall<'write'> {
 
 class SharedTake extends SharedCall<'take'> {
   #found: Responses['take']['found'] = [];
+  /** The identity of its latest attempt. */
+  #sent: Pick<Operation, 'session' | 'sequence'> | undefined;
 
   constructor(operations: Operations, host: SharedCallHost) {
     const { template, order } = operations[0].request.value as TakeRequestInit;
     const request = { template, order, limit: operations.length };
     super({ name: 'take', request }, operations, host);
+  }
+
+  override attempt(nowMs: number): CallInit {
+    // A take without any wait can pause for a receipt, and so outlast the waits of the members.
+    if (this.operations[0].waitMs > 0) this.waitEndMs = nowMs + 1;
+    this.#sent = { session: this.session, sequence: this.sequence };
+    return super.attempt(nowMs);
   }
 
   /** The program can exit when it has only the first tuples. */
@@ -183,7 +200,12 @@ class SharedTake extends SharedCall<'take'> {
   }
 
   override fail({ definite }: TupletError): void {
-    for (const member of this.operations) this.release(member, definite);
+    for (const member of this.operations) this.detach(member, definite);
+    const sendAll = (): void => {
+      for (const member of this.operations) this.host.sendAlone(member);
+    };
+    // K3: otherwise the members could miss the tuples that this call has taken.
+    if (this.#sent?.session?.awaitsReturn(this.#sent.sequence, sendAll) !== true) sendAll();
   }
 
   override unconfirmed(tupleIds: readonly number[]): void {

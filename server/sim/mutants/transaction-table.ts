@@ -180,7 +180,7 @@ export const transactionMutants: readonly Mutant[] = [
     ...one(
       'T14: a commit is answered before events that a later call can pass',
       `${leader}/tuples/changes.js`,
-      '!keepsEventOrder',
+      '!allowsEarlyAnswer',
       'false',
     ),
     world: 'cluster',

@@ -220,3 +220,48 @@ test.serial('concurrent commits keep the order of their events [8.4]', async (t)
     if (next.every((count) => count === 2 * rounds.length)) break;
   }
 });
+
+const reads: Record<string, readonly [(space: Space) => Promise<unknown>, unknown]> = {
+  read: [(space) => space.read(jobs), ['job', 1, 0]],
+  readMany: [
+    (space) => space.readMany(jobs, { min: 2 }),
+    [
+      ['job', 1, 0],
+      ['job', 2, 0],
+    ],
+  ],
+  'a sorted read': [(space) => space.readIfExists(jobs, { orderBy: 1 }), ['job', 1, 0]],
+  min: [(space) => space.min(jobs, 1), 1],
+};
+
+for (const [name, [read, expected]] of Object.entries(reads))
+  ordered(`${name} sees a commit, although a later write wakes it [15.1]`, async (t) => {
+    const house = await start(t);
+    const { space } = house;
+    await space.write(['job', 0, 0]);
+    const replace = (tx: Transaction): void => {
+      tx.delete('job', 0);
+      tx.write(['job', 1, 0]);
+    };
+    const found = await rightAfter(t, house, replace, async () => {
+      const reading = read(space);
+      await pause(heldMs / 4);
+      await space.write(['job', 2, 0]);
+      return reading;
+    });
+    t.deepEqual(found, expected);
+  });
+
+ordered('a waiting read gets the tuple of a commit before a newer one [15.1]', async (t) => {
+  const house = await start(t);
+  const { space, node } = house;
+  const reading = space.read(jobs);
+  await space.count(jobs);
+  await rightAfter(
+    t,
+    house,
+    (tx) => tx.write(['job', 1, 0]),
+    () => space.write(['job', 2, 0]),
+  );
+  t.deepEqual(await advanceUntil(node, reading), ['job', 1, 0]);
+});

@@ -169,3 +169,26 @@ for (const isLong of [false, true])
       t.true((await runsOf(0)) > 1);
     },
   );
+
+test.serial(
+  'a leader keeps no copies of the large records that a long transaction changes [15.2]',
+  async (t) => {
+    const house = await startHouse(t);
+    await house.space.define('large', { key: 1, unique: true });
+    await house.space.write(['large', 0, 0, 'x'.repeat(500_000)]);
+    const { add } = Plan.prototype;
+    t.teardown(() => Object.assign(Plan.prototype, { add }));
+    let increments = 0;
+    Plan.prototype.add = function (change) {
+      if (change.action.kind === 'increment') increments += 1;
+      return add.call(this, change);
+    };
+    const planned = await transactCalmly(house, async (tx) => {
+      tx.increment(['large', 0, m.int, m.string], 2, 1);
+      pad(tx);
+      for (const _ of range(3)) await tx.count(['large', m.rest]);
+      return increments;
+    });
+    t.is(planned, 3, 'each read must plan the increment again');
+  },
+);

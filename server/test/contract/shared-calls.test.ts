@@ -1,10 +1,17 @@
 /** Writes and takes that are sent together share log entries, and each keeps its own outcome (decision 0036). */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises';
 import { t as m, metaOf, type TupletError } from '@tuplet/client';
 import test from 'ava';
 import { methods } from '../gateway/client.ts';
 import { template } from '../router/bench.ts';
-import { BareSession, exactQuotas, type House, splitTag, startHouse } from './house.ts';
+import {
+  advanceUntil,
+  BareSession,
+  exactQuotas,
+  type House,
+  splitTag,
+  startHouse,
+} from './house.ts';
 import { numbers } from './ways-to-wait.ts';
 
 const tasks = ['task', m.int] as const;
@@ -175,4 +182,20 @@ test('closing the client completes writes that must be sent again alone [4.4]', 
   const outcomes = outcomesOf([1, 1, 2].map((id) => space.write(['task', id])));
   await client.close();
   t.deepEqual(await outcomes, ['ok', 'KEY_EXISTS', 'ok']);
+});
+
+test('concurrent takes end with their waits, although a receipt is missing [3.20]', async (t) => {
+  const { space, bare, node } = await warmHouse(t);
+  await space.define('task', { key: 1, ordered: true });
+  await space.writeMany([1, 1].map((key) => ['task', key]));
+  const operation = (await BareSession.open(bare)).operation(1);
+  await bare.call(methods.take, { space: space.name, operation, template: template('task', 1) });
+  const takes = Promise.all([1, 2].map(() => space.take(tasks, { waitMs: 100 })));
+  let isOver = false;
+  void takes.then(() => {
+    isOver = true;
+  });
+  for (let ms = 0; ms < 900 && !isOver; ms += 10) await Promise.all([node.advance(10), pause(10)]);
+  t.true(isOver);
+  t.deepEqual(await advanceUntil(node, takes), [undefined, undefined]);
 });

@@ -457,3 +457,24 @@ test('during an outage, close waits up to 30 s to confirm the tuples that the pr
     t.is(world.clock.timers, 0);
   }
 });
+
+test('K3: if a shared take loses its answer and one member is cancelled, the other gets its tuple [4.12]', (t) => {
+  const world = makeWorld();
+  const id = world.put('a', 1);
+  const space = { ...testSpace, partitionOf: () => 1 };
+  const cancelled = asking('take', 'a', { waitMs: 0 }, space);
+  world.server.loses = ({ name }) => name === 'take';
+  world.engine.start(cancelled);
+  const other = world.run(asking('take', 'a', { waitMs: 0 }, space));
+  t.is(world.server.named('take').length, 1);
+  world.engine.cancel(cancelled);
+  world.server.loses = () => false;
+  world.server.instead = ({ name }) => name === 'acknowledge' || undefined;
+  world.server.last.break();
+  t.is(cancelled.reason, 'CANCELLED');
+  world.clock.advance(500);
+  t.is(other.told.kind, 'waiting');
+  world.server.instead = () => undefined;
+  world.clock.advance(2_000);
+  t.deepEqual(other.told, { kind: 'found', ids: [id] });
+});

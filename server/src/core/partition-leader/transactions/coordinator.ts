@@ -70,7 +70,7 @@ interface Attempt {
   isLogged: boolean;
   isWounded: boolean;
   /** Whether all other partitions have said so in their votes. */
-  keepsEventOrder: boolean;
+  allowsEarlyAnswer: boolean;
 }
 
 export class Coordinator {
@@ -162,7 +162,7 @@ export class Coordinator {
       endMs: 0,
       isLogged: false,
       isWounded: false,
-      keepsEventOrder: true,
+      allowsEarlyAnswer: true,
     };
     this.#decideOwn(attempt);
   }
@@ -278,7 +278,7 @@ export class Coordinator {
         bytes: bytes + verdict.freedBytes,
       };
       attempt.work += verdict.work;
-      attempt.keepsEventOrder &&= verdict.keepsEventOrder || from === this.#context.partition;
+      attempt.allowsEarlyAnswer &&= verdict.allowsEarlyAnswer || from === this.#context.partition;
       attempt.net.tuples += verdict.addedTuples - verdict.freedTuples;
       attempt.net.bytes += verdict.addedBytes - verdict.freedBytes;
       attempt.missing.push(...verdict.missing);
@@ -411,7 +411,7 @@ export class Coordinator {
     // T7: release the reads only on success. After a veto, the router still has to validate them.
     if (outcome.kind === 'result' && outcome.result.kind === 'committed')
       this.#context.openReads.closeAll(space, parts[0]?.reads ?? []);
-    this.#changes.settle(attempt.sent, outcome, attempt.keepsEventOrder);
+    this.#changes.settle(attempt.sent, outcome, attempt.allowsEarlyAnswer);
   }
 
   /**

@@ -160,6 +160,19 @@ export class Participant {
     return true;
   }
 
+  /**
+   * T14: whether no call can pass the intent. A read that already waits or searches ignores later intents, so it could
+   * see what follows this commit, but not the commit.
+   */
+  #allowsEarlyAnswer({ templateCount }: Preparing, intent: Intent): boolean {
+    const { state, parked, searches } = this.#context;
+    const others = state.intents.inSpace(intent.space).filter((each) => each !== intent);
+    if (searches.count > 0 || others.some((each) => parked.has(each))) return false;
+    return (
+      intent.templates.length === templateCount || eventOrderLock(state, intent) === 'needless'
+    );
+  }
+
   /** T14: lets a part lock its tags, so that its home can answer early. Only while no other call would have to wait. */
   #withTagsLocked(request: Preparing, ready: ReadyPart): ReadyPart {
     const { state, partition } = this.#context;
@@ -215,12 +228,9 @@ export class Participant {
       const { message, missing, work } = request;
       const ids = message.isBatch && intent && flatMap(intent.effects, ({ tuple }) => tuple ?? []);
       const batch = ids ? { ids } : undefined;
-      const keepsEventOrder =
-        intent &&
-        (intent.templates.length === request.templateCount ||
-          eventOrderLock(state, intent) === 'needless');
+      const allowsEarlyAnswer = intent && this.#allowsEarlyAnswer(request, intent);
       const growth = this.#growthOf(intent);
-      this.#vote(request, { kind: 'prepared', missing, batch, work, keepsEventOrder, ...growth });
+      this.#vote(request, { kind: 'prepared', missing, batch, work, allowsEarlyAnswer, ...growth });
     }
   }
 

@@ -15,6 +15,9 @@ import type { SearchCaller } from '../search/searches.ts';
 import { additionsOf, planChanges } from './planner.ts';
 import { anySubject, overlaps, type Subject, Subjects, union } from './subjects.ts';
 
+/** A kept plan can hold this many bytes for each change, besides the tuple that the change brings. */
+const draftBytesMax = 1_024;
+
 /** The changes of a run, as one read sees them. Valid only in this turn, unless the read detaches the plan. */
 export interface OwnChanges {
   readonly kind: 'planned';
@@ -34,6 +37,8 @@ interface PartialPlan {
   readonly isPlanned: boolean[];
   /** Above their positions. */
   end: number;
+  /** It is not kept if its drafts are larger, because only its changes count towards the memory of calls. */
+  bytesMax: number;
   /** The subject of each draft. */
   readonly subjects: Subject[];
   readonly guards: Set<Template>;
@@ -149,7 +154,15 @@ export class Run {
       return partial;
     this.dropPlan();
     const plan = new Plan(state, this.#space, true, () => []);
-    return { plan, changes: [], isPlanned: [], end: 0, subjects: [], guards: new Set() };
+    return {
+      plan,
+      changes: [],
+      isPlanned: [],
+      end: 0,
+      bytesMax: 0,
+      subjects: [],
+      guards: new Set(),
+    };
   }
 
   /** The changes that a read can see and a plan lacks, and the earlier ones that these can see. */
@@ -174,6 +187,12 @@ export class Run {
     const last = changes.at(-1);
     if (last === undefined) return;
     const { plan, subjects } = partial;
+    for (const { action } of changes)
+      partial.bytesMax += draftBytesMax + ('tuple' in action ? action.tuple.bytes.length : 0);
+    if (bytesOf(plan) > partial.bytesMax) {
+      this.dropPlan();
+      return;
+    }
     const drafts = plan.drafts.slice(subjects.length);
     for (const { position } of drafts) subjects.push(this.#subjectOfDraft(position));
     for (const change of changes) partial.changes.push(change);
@@ -200,4 +219,8 @@ export class Run {
     const tag = id && this.#context.openReads.get(this.#space, id)?.set.takenTag;
     return { tag, keys: undefined };
   }
+}
+
+function bytesOf({ drafts }: Plan): number {
+  return drafts.reduce((sum, { contents }) => sum + (contents?.bytes.length ?? 0), 0);
 }

@@ -88,11 +88,11 @@ export class Changes {
   }
 
   /** Answers a change whose entry was applied. If the entry had no effect, tries again. For the flag, see Prepared. */
-  settle(sent: SentChange, outcome: Outcome, keepsEventOrder = false): void {
+  settle(sent: SentChange, outcome: Outcome, allowsEarlyAnswer = false): void {
     const result = outcome.kind === 'result' ? outcome.result : undefined;
     const { busy, intent } = outcome.kind === 'miss' ? outcome : {};
     if (result?.kind === 'committed' && result.outboxMessages.length > 0)
-      this.#answerCommit(sent, result, keepsEventOrder);
+      this.#answerCommit(sent, result, allowsEarlyAnswer);
     else if (outcome.kind === 'result' || outcome.kind === 'stop') this.answer(sent, outcome);
     else if (busy !== undefined) this.awaitHolder(sent, busy);
     else if (intent !== undefined) {
@@ -191,11 +191,11 @@ export class Changes {
   #answerCommit(
     { from, message }: SentChange,
     result: CommittedResult,
-    keepsEventOrder: boolean,
+    allowsEarlyAnswer: boolean,
   ): void {
     const { tuplesMax = 0, bytesMax = 0 } =
       this.#context.ports.map.quotas.get(message.change.space) ?? {};
-    const awaited = tuplesMax + bytesMax > 0 || !keepsEventOrder ? result.outboxMessages : [];
+    const awaited = tuplesMax + bytesMax > 0 || !allowsEarlyAnswer ? result.outboxMessages : [];
     const { call } = message;
     this.#unanswered.delete(message);
     // Keep only the data that the answer needs. If another partition has no leader, clients repeat

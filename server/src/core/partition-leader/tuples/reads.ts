@@ -285,7 +285,9 @@ export class Reads implements RowObserver {
     this.#awake.delete(waiting);
     if (waiting.entry === undefined || waiting.search !== undefined) return;
     const { query, woken } = waiting;
-    if (woken !== undefined && query.max === 1 && query.order === undefined)
+    // An intent can have added an older match.
+    const isFirst = woken !== undefined && waiting.intents === 'none';
+    if (isFirst && query.max === 1 && query.order === undefined)
       this.#decide(waiting, { tuples: [woken], isTooLarge: false });
     else this.#poll(waiting);
   }
@@ -317,14 +319,12 @@ export class Reads implements RowObserver {
     const isEnough = isTooLarge || tuples.length >= enoughFor(query);
     // A match that came in time beats the end of the wait.
     if (!isEnough && this.#skipped.compare(waiting)) return;
-    if (
-      woken === undefined &&
-      !isGone &&
-      (isEnough || waiting.isWaitEnded) &&
-      this.#awaitsIntents(waiting, isEnough)
-    )
+    if ((isEnough || waiting.isWaitEnded) && this.#awaitsIntents(waiting, isEnough)) {
+      waiting.fallback = seen;
       return;
+    }
     if (!isEnough && !waiting.isWaitEnded) {
+      if (waiting.intents === 'awaited') waiting.intents = 'none';
       waiting.lacking = query.min - tuples.length;
       this.#wait(waiting);
       return;
