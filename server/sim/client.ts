@@ -103,6 +103,8 @@ export interface ClientOptions {
    * are.
    */
   readonly partitions: number;
+  /** Whether the spaces are spread. Default: true. */
+  readonly isSpread?: boolean;
   /** Called when a take of a session was answered and definitely got nothing. */
   readonly onClosed: (session: number, sequence: number) => void;
 }
@@ -115,6 +117,7 @@ export class SimClient {
   readonly #net: Net;
   readonly #address: () => string;
   readonly #partitions: number;
+  readonly #isSpread: boolean;
   readonly #onClosed: ClientOptions['onClosed'];
   readonly #spaces = new Map<string, SpaceReference>();
   /** Operations that can be cancelled. */
@@ -135,6 +138,7 @@ export class SimClient {
     this.#net = options.net;
     this.#address = options.address;
     this.#partitions = options.partitions;
+    this.#isSpread = options.isSpread ?? true;
     this.#onClosed = options.onClosed;
     const { clock } = this.process;
     const swept = (run: () => void) => (): void => {
@@ -250,7 +254,7 @@ export class SimClient {
   #placementOf(name: string): Placement | undefined {
     const space = allSpaces.find((each) => each.name === name);
     if (space === undefined || this.#partitions === 0) return undefined;
-    const routing = new Routing(space.like ?? name, this.#partitions > 1);
+    const routing = new Routing(space.like ?? name, this.#isSpread);
     return new Placement(new Layout({ id: 0, routing }, this.#partitions, []));
   }
 

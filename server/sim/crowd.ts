@@ -86,6 +86,8 @@ export interface CrowdPlace {
   readonly record: RunRecord;
   /** Number of partitions. */
   readonly partitions: number;
+  /** Whether the spaces are spread. Default: true. */
+  readonly isSpread?: boolean;
   /** The address for clients. */
   readonly addresses: () => readonly string[];
   /** How often the node has ended so far. */
@@ -101,6 +103,7 @@ export class Crowd {
   readonly #network: SimNetwork;
   readonly #record: RunRecord;
   readonly #partitions: number;
+  readonly #isSpread: boolean;
   readonly #addresses: () => readonly string[];
   readonly #restarts: () => number;
   readonly #closed: (session: number, sequence: number) => void;
@@ -116,6 +119,7 @@ export class Crowd {
   constructor(place: CrowdPlace) {
     const { settings, scheduler, network, record, addresses, restarts, closed } = place;
     this.#partitions = place.partitions;
+    this.#isSpread = place.isSpread ?? true;
     this.#settings = settings;
     this.#scheduler = scheduler;
     this.#network = network;
@@ -174,6 +178,7 @@ export class Crowd {
       address: () => random.pick(this.#addresses()),
       leaseMs: this.#settings.leaseMs,
       partitions: this.#partitions,
+      isSpread: this.#isSpread,
       onClosed: (session, sequence) => this.#closed(session, sequence),
     });
   }

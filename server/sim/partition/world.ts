@@ -166,6 +166,7 @@ export class ClusterWorld {
     this.crowd = new Crowd({
       ...place,
       partitions: settings.partitions,
+      isSpread: spreadsSpaces(settings),
       addresses: () => this.#addresses(),
       restarts: () => this.machines.restarts,
     });
@@ -410,10 +411,11 @@ export class ClusterWorld {
       const { doneBlockBytes } =
         this.#meshed === undefined ? spillingOf(this.settings.base.seed) : noSpilling;
       const settings = spaceSettingsOf(space, doneBlockBytes !== undefined);
-      // Some runs leave it to their splits to divide the spaces, as in production.
-      const isDivided = this.settings.splitsMax > 0 && this.settings.base.seed % 3 === 0;
-      const placed = isDivided && !settings.like ? { ...settings, isSpread: false } : settings;
-      host.map.change({ kind: 'create-space', name, settings: placed }, () => undefined);
+      const isSpread = settings.like === undefined ? spreadsSpaces(this.settings) : undefined;
+      host.map.change(
+        { kind: 'create-space', name, settings: { ...settings, isSpread } },
+        () => undefined,
+      );
       break;
     }
     if (this.#initialMembers.every((node) => node.knowsSpaces)) return;
@@ -507,6 +509,9 @@ export class ClusterWorld {
     if (this.record.hasFailed) return;
     this.record.recorder.quiet();
     await this.#scheduler.run(this.#scheduler.nowUs + 1_000_000);
+    // Followers learn late that an entry is committed, and an idle leader also logs one now and then.
+    for (let tries = 0; tries < 20 && lagOf(this.cluster, this.partitions) > 0; tries += 1)
+      await this.#scheduler.run(this.#scheduler.nowUs + 50_000);
     if (this.record.hasFailed) return;
     const { cluster, record } = this;
     // Semantics 4.24: a single wrong clock cannot make a partition's clock jump, if it always had
@@ -584,4 +589,9 @@ export function runClusterSeed(
   options: ClusterRunOptions = {},
 ): Promise<RunReport> {
   return new ClusterWorld(seed, fabric, options).run();
+}
+
+/** Some runs leave it to their splits to divide the spaces of the clients, as in production. */
+function spreadsSpaces({ partitions, splitsMax, base }: ClusterSettings): boolean {
+  return partitions > 1 && (splitsMax === 0 || base.seed % 3 !== 0);
 }
