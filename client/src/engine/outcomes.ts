@@ -8,7 +8,13 @@ import { errorFor, TupletError } from '../error.ts';
 import { backOffMs } from './back-off.ts';
 import type { EngineEnvironment } from './environment.ts';
 import type { Operation } from './operation.ts';
-import { answerUnreadable, closedWhileWaiting, sessionExpired, timedOut } from './reasons.ts';
+import {
+  answerUnreadable,
+  closedWhileWaiting,
+  sessionExpired,
+  takeUnconfirmed,
+  timedOut,
+} from './reasons.ts';
 import { isSessionOver } from './session.ts';
 import { SharedCall, type SharedCallHost } from './shared-call.ts';
 import { errorOf } from './status.ts';
@@ -91,6 +97,8 @@ export class Outcomes implements SharedCallHost {
     operation.partition = undefined;
     space.refresh((error) => {
       if (operation.stage !== 'refreshing') return;
+      // A later timeout must not name the stale map as its cause.
+      operation.lastError = undefined;
       if (error === undefined) lane?.enqueue(operation);
       else this.#rejected(operation, error.asDefinite());
     });
@@ -296,7 +304,9 @@ export class Outcomes implements SharedCallHost {
   /** Like `fail`, but the error is definite only if no attempt can have had an effect. */
   giveUp(operation: Operation, error: TupletError): void {
     const isUndone = operation.isUndone || (error.definite && storedReasons.has(error.reason));
-    this.fail(operation, isUndone ? error.asDefinite() : error.asIndefinite());
+    if (isUndone) this.fail(operation, error.asDefinite());
+    else if (error === operation.cancelError) this.fail(operation, takeUnconfirmed(error));
+    else this.fail(operation, error.asIndefinite());
   }
 
   /** The program gets the error, unless it already has the tuples. */

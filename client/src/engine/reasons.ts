@@ -18,6 +18,15 @@ export function timedOut(definite: boolean, timeoutMs: number, cause: unknown): 
   return errorFor('DEADLINE', message + why, { definite, cause });
 }
 
+/** A take has ended with `error`, but no server has confirmed that it got no tuple. */
+export function takeUnconfirmed(error: TupletError): TupletError {
+  const end = { DEADLINE: 'timed out', CANCELLED: 'cancelled by the caller' }[
+    error.reason as string
+  ];
+  const message = `${end ?? error.message}; if a tuple was taken meanwhile, it returns to the space`;
+  return error.saying(message).asIndefinite();
+}
+
 /** The session has ended before the call was answered. */
 export function sessionExpired(definite: boolean, cause?: unknown): TupletError {
   const message = `the session ended before the call was answered; ${definite ? 'the operation did not happen' : 'the operation may have happened'}`;

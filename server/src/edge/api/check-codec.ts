@@ -46,7 +46,7 @@ export function decodeCheck(check: Uint8Array, field: string): Check {
 export function decodeChecks(checks: readonly Uint8Array[], field: string): readonly ReadId[] {
   const all = checks.slice(0, manyMax + 1).map((check) => decodeCheck(check, field));
   const flushes = Number(all.some(({ changes }) => changes !== undefined));
-  checkSize(field, checks.length - flushes, [0, manyMax], 'checks');
+  checkSize(field, checks.length - flushes, [0, manyMax], 'reads');
   const reads = flatMap(all, (check) => check.reads);
   checkSize(field, reads.length, [0, readsMax], 'reads of partitions');
   return reads;

@@ -392,7 +392,7 @@ test('a malformed message is rejected with its reason', async (t) => {
 test('an unsupported field is rejected, not ignored [10.7]', async (t) => {
   const { client } = await start(t);
   const encode = (request: contract.WriteRequestInit): Uint8Array =>
-    Buffer.concat([methods.write.request.encode(request), Buffer.from([0x28, 0x01])]);
+    Buffer.concat([methods.write.request.encode(request), Buffer.from([0x78, 0x01])]);
   const later = { ...methods.write, request: { ...methods.write.request, encode } };
   const failure = await client.failure(later, { space, items: [{ tuple: tuple('job', 1) }] });
   t.is(failure.reason, 'UNKNOWN_FIELD');

@@ -54,6 +54,7 @@ function write(call: number): ToLeader {
   const change = {
     kind: 'write',
     space: 1 as SpaceId,
+    sharedCount: undefined,
     tuples,
   } as const;
   return {

@@ -7,6 +7,7 @@ import type { Call, CallPorts } from '../call.ts';
 import {
   identityReused,
   inDoubt,
+  isFailure,
   noLeader,
   outcomeUnknown,
   rejectedBy,
@@ -79,7 +80,7 @@ export class DirectTake implements Call {
         this.#receipt = undefined;
         return;
       case 'result':
-        this.#ports.answer(this.#number, takenAnswer(message.result, this.#confirmsReceipt));
+        this.#ports.answer(this.#number, this.#taken(message.result));
         return;
       case 'nothing':
         // Ignore a late answer of an earlier leader: the current one may have handed over a tuple.
@@ -137,6 +138,12 @@ export class DirectTake implements Call {
       this.#ports.send(this.#partition, { kind: 'withdraw', call: this.#number, operation });
   }
 
+  #taken(result: Result): Answer {
+    const answer = takenAnswer(result);
+    if (!this.#confirmsReceipt || isFailure(answer) || answer.kind !== 'found') return answer;
+    return { kind: 'found', tuples: answer.tuples, delivery: undefined, confirmsReceipt: true };
+  }
+
   #send(epoch: Term): void {
     this.#epoch = epoch;
     this.#sent += 1;
@@ -179,17 +186,8 @@ export function queryAfter(ports: CallPorts, query: Query, beganMs: number | und
 }
 
 /** Converts the stored result of a take into an answer. */
-export function takenAnswer(
-  result: Result,
-  confirmsReceipt: boolean,
-  backlogs?: readonly PartitionId[] | 'ranked',
-): Answer {
+export function takenAnswer(result: Result, backlogs?: readonly PartitionId[] | 'ranked'): Answer {
   if (result.kind !== 'handed') return identityReused;
-  const found = {
-    kind: 'found',
-    tuples: result.tuples,
-    delivery: undefined,
-    confirmsReceipt,
-  } as const;
+  const found = { kind: 'found', tuples: result.tuples, delivery: undefined } as const;
   return backlogs === undefined ? found : { ...found, backlogs };
 }

@@ -80,7 +80,7 @@ export class OfferedTake implements Call {
     if (at < 0) return;
     switch (message.kind) {
       case 'result':
-        this.#finish(takenAnswer(message.result, false, this.#backlogs(at, message.result)));
+        this.#finish(takenAnswer(message.result, this.#backlogs(at, message.result)));
         return;
       case 'stop':
         this.#finish(stopped(message.why, message.partition));
