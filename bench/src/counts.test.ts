@@ -7,13 +7,13 @@ import { countOn } from './counts.ts';
 
 /**
  * The most that one operation may cost on each node. The limits are half a unit above today's counts, which leaves room
- * for the timers of a slow machine. Calls that start together must share their disk writes.
+ * for the timers of a slow machine. Calls that start together must share their entries and disk writes.
  */
 const limits: Readonly<Record<string, { entries: number; diskWrites: number }>> = {
   'write-1': { entries: 1.5, diskWrites: 1.5 },
-  'write-64': { entries: 1.5, diskWrites: 0.5 },
+  'write-64': { entries: 0.5, diskWrites: 0.5 },
   'pair-1': { entries: 3.5, diskWrites: 3.5 },
-  'pair-64': { entries: 2.5, diskWrites: 1 },
+  'pair-64': { entries: 0.5, diskWrites: 1 },
   'job-1': { entries: 3.5, diskWrites: 3.5 },
   'job-64': { entries: 2, diskWrites: 1 },
 };

@@ -6,7 +6,7 @@ export interface Figure {
   readonly nodes: number;
   readonly workload: string;
   /** For operations a second, more is better. For milliseconds, less is. A ratio has no unit. */
-  readonly unit: '/s' | 'ms' | '';
+  readonly unit: '/s' | 'ms' | '%' | '';
   readonly system: string;
   /** One for each round. */
   readonly values: readonly number[];

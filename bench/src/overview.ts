@@ -2,6 +2,7 @@
  * The table in the README: Tuplet beside its peers, on one node and on three. All systems of a size run at once, and get
  * their load in turns, because the speed of a machine drifts.
  */
+
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect } from '@tuplet/client';
@@ -11,6 +12,7 @@ import { startRabbitmq } from './cluster/rabbitmq.ts';
 import { startTupletNodes } from './cluster/tuplet.ts';
 import { addTuples, queueOf, workOff } from './jobs.ts';
 import { chartOf, type Figure, tableOf } from './overview-report.ts';
+import { processCpuUs } from './process-cpu.ts';
 import { startRedis } from './redis.ts';
 import { say } from './report.ts';
 import { MeasuredServer } from './server-process.ts';
@@ -34,6 +36,8 @@ interface System {
   readonly target: Pick<Target, 'clear' | 'connect'>;
   /** Undefined if it has no workers. */
   readonly queue: Pick<JobQueue, 'fill' | 'work'> | undefined;
+  /** The CPU time of its servers so far. Undefined for the peers. */
+  readonly cpuUs?: () => number;
 }
 
 /** A row of the table. */
@@ -53,6 +57,7 @@ const jobsPerSecond = 6_000;
 
 const workloads: readonly Workload[] = [
   { name: 'writes', unit: '/s', measure: throughput((client) => client.write()) },
+  { name: "the client's share of the CPU for writes", unit: '%', measure: clientShare },
   { name: 'write and take', unit: '/s', measure: throughput(writeAndTake) },
   { name: 'jobs', unit: '/s', measure: jobRate },
   { name: 'hand-off at 20/s', unit: 'ms', measure: handOffTime(20) },
@@ -75,7 +80,8 @@ export async function overview(folder: string, options: OverviewOptions): Promis
     }
   }
   say(`\n${tableOf(figures)}`);
-  if (options.chart !== undefined) writeFileSync(options.chart, chartOf(figures));
+  if (options.chart !== undefined)
+    writeFileSync(options.chart, chartOf(figures.filter(({ unit }) => unit !== '%')));
   return figures;
 }
 
@@ -108,6 +114,15 @@ async function measureAll(
 function throughput(operation: (client: TargetClient) => Promise<void>): Workload['measure'] {
   return (system, seconds) =>
     withClients(system, (client) => perSecond(seconds, () => operation(client)));
+}
+
+/** Client and servers share the cores, so a dear client lowers the throughput. */
+async function clientShare(system: System, seconds: number): Promise<number | undefined> {
+  if (system.cpuUs === undefined) return undefined;
+  const [clientBefore, serversBefore] = [processCpuUs(process.pid), system.cpuUs()];
+  await throughput((client) => client.write())(system, seconds);
+  const clientUs = processCpuUs(process.pid) - clientBefore;
+  return (100 * clientUs) / (clientUs + system.cpuUs() - serversBefore);
 }
 
 /** The median time from a write until the only consumer has it, in ms. */
@@ -163,8 +178,10 @@ async function startTuplet(folder: string, nodes: number, closers: Closers): Pro
     // Always in the same partition, so that the queue keeps its leader, whose code is compiled.
     await client.admin.createSpace(space(), { like: 'default' });
   };
+  const cpuUs = (): number => servers.reduce((sum, { pid }) => sum + processCpuUs(pid), 0);
   const sdk: System = {
     name: 'Tuplet',
+    cpuUs,
     target: { clear, connect: async () => new TupletTarget(await connect(url), space()) },
     queue: {
       fill: async (jobs) => {
@@ -175,7 +192,7 @@ async function startTuplet(folder: string, nodes: number, closers: Closers): Pro
     },
   };
   const unary = { clear, connect: async () => new UnaryTarget(addresses[0] ?? '', space()) };
-  return [sdk, { name: 'Tuplet, unary gRPC', target: unary, queue: undefined }];
+  return [sdk, { name: 'Tuplet, unary gRPC', target: unary, queue: undefined, cpuUs }];
 }
 
 async function startPeers(folder: string, nodes: number, closers: Closers): Promise<System[]> {
