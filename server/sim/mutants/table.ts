@@ -190,8 +190,8 @@ const receipts: readonly Mutant[] = [
   one(
     'a receipt ignores its session and sequence number',
     apply,
-    'if (!sessions.receive(command.session, sequence, row, bytes))\n            continue;',
-    'sessions.receive(command.session, sequence, row, bytes);',
+    'if (state.sessions.receive(session, sequence, row, bytes))',
+    'state.sessions.receive(session, sequence, row, bytes);',
     'sessions',
   ),
   one(

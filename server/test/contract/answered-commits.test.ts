@@ -265,3 +265,62 @@ ordered('a waiting read gets the tuple of a commit before a newer one [15.1]', a
   );
   t.deepEqual(await advanceUntil(node, reading), ['job', 1, 0]);
 });
+
+test.serial('a waiting take gets its match before the next change removes it [3.27]', async (t) => {
+  const house = await start(t);
+  const { space, node } = house;
+  await space.write(['job', 1, 0]);
+  const waiting = space.take(['job', 1, 1]);
+  await space.count(jobs);
+  const deleted = await rightAfter(
+    t,
+    house,
+    (tx) => tx.put(['job', 1, 1]),
+    () => space.delete('job', 1),
+  );
+  t.is(deleted, 0);
+  t.deepEqual(await advanceUntil(node, waiting), ['job', 1, 1]);
+});
+
+test.serial('a loop of commits does not starve a take of their tuples [3.27]', async (t) => {
+  const { space, node } = await startHouse(t);
+  await space.write(['ledger', 0]);
+  let isTaken = false;
+  const waiting = space.take(jobs).then(() => {
+    isTaken = true;
+  });
+  let commits = 0;
+  for (; !isTaken && commits < 50; commits += 1)
+    await advanceUntil(
+      node,
+      space.transact((tx) => {
+        tx.increment(['ledger', m.int], 1);
+        tx.write(['job', commits, 0]);
+      }),
+    );
+  await waiting;
+  t.true(commits < 10, `${commits} commits`);
+});
+
+test.serial('an increment changes the oldest match after a commit [3.11]', async (t) => {
+  const house = await startHouse(t);
+  const { space } = house;
+  await space.writeMany([
+    ['job', 1, 0],
+    ['job', 2, 5],
+  ]);
+  const raise = (tx: Transaction): void => tx.increment(['job', 1, m.int], 2, 7);
+  t.is(
+    await rightAfter(t, house, raise, () => space.increment(['job', m.int, m.atLeast(5)], 2)),
+    8,
+  );
+});
+
+test.serial('a redrive finds the job that a commit has repaired [5.29]', async (t) => {
+  const house = await start(t);
+  const { space } = house;
+  await space.write(['job', 1, 0]);
+  await (await space.claim(jobs)).fail('no luck', { retry: false });
+  const repair = (tx: Transaction): void => tx.put(['job', 1, 1]);
+  t.is(await rightAfter(t, house, repair, () => space.jobs.redrive(['job', m.int, 1])), 1);
+});

@@ -132,8 +132,15 @@ export class Sweeps implements RowObserver {
     this.#context.charges.set(sweep, chargeOf(message));
     this.#awaitChangers(sweep);
     state.tuples.observers.add(this);
-    if (search.begin(limits.searchSliceRows * rowBytes)) found();
-    else searches.add({ router: from, call: message.call, outlivesRouter: true }, search, found);
+    const begin = (): void => {
+      if (this.#sweeps.get(callKey(from, message.call)) !== sweep) return;
+      if (search.begin(limits.searchSliceRows * rowBytes)) found();
+      else searches.add({ router: from, call: message.call, outlivesRouter: true }, search, found);
+    };
+    // T14: a retry ignores the tuples that change later, so its search must see what has committed.
+    const earlier =
+      message.change.kind === 'retry' ? state.intents.changersOf(space, template) : [];
+    awaitIntents(this.#context, earlier, Number.POSITIVE_INFINITY, begin);
   }
 
   changed(row: Row): void {

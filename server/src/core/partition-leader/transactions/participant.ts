@@ -32,6 +32,9 @@ export const splitting: Extract<Refusal, { kind: 'rejected' }> = {
   message: 'a partition of the transaction is splitting or merging',
 };
 
+/** A lock would postpone the leases and claims that end meanwhile, so no tag is locked this many ms before one does. */
+const lockedTagsMs = 1_000;
+
 interface Preparing extends PartRequest {
   readonly message: Prepare;
   readonly missing: readonly number[];
@@ -192,9 +195,9 @@ export class Participant {
     const { state, parked, endingIntents, entriesInFlight } = this.#context;
     if (hasWaited || this.#preparing.size > 1 || parked.count > 0) return false;
     const intents = state.intents.inSpace(space);
-    const isHandingOver = state.tuples.counts(space).handed > 0;
     return (
-      !isHandingOver &&
+      state.tuples.counts(space).handed === 0 &&
+      state.tuples.deadlines.nextMs > state.timestampMs + lockedTagsMs &&
       entriesInFlight <= intents.length &&
       intents.every((intent) => endingIntents.has(intent))
     );

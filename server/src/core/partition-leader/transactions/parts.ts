@@ -24,11 +24,12 @@ import { noRow } from '../../partition/store/rows.ts';
 import { footprintOf, graceMs } from '../../partition/transactions/commit.ts';
 import type { Draft } from '../../partition/transactions/plan.ts';
 import { isDropped, lockedTooLong, rejectionOfGrowth, spaceDropped } from '../context/admission.ts';
-import { awaitIntents, queuesOfSpace } from '../context/awaiting.ts';
+import { queuesOfSpace } from '../context/awaiting.ts';
 import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead } from '../context/open-reads.ts';
 import type { SentChange } from '../tuples/changes.ts';
+import { changeAfter, servesTake } from '../tuples/earlier-intents.ts';
 import type { Takes } from '../tuples/takes.ts';
 import type { Blocker } from '../wait-queue/parked-calls.ts';
 import { aheadOf, type Reservation } from '../wait-queue/reservations.ts';
@@ -159,9 +160,10 @@ export class Parts {
    * before, and its entry has no effect if that was wrong. Without this, a client's next commit would wait for its previous one.
    */
   #canFollow({ reads }: PartRequest, intent: Intent): boolean {
-    const { endingIntents, parked } = this.#context;
+    const { endingIntents, parked, locks } = this.#context;
     const isNext = !parked.has(intent) && this.#waiters.count === 0;
-    return isNext && reads.length === 0 && endingIntents.has(intent);
+    if (!isNext || reads.length > 0 || !endingIntents.has(intent)) return false;
+    return !locks.holdsUpWaiters(intent) && !servesTake(this.#context, intent);
   }
 
   /** Logs the entry of a part that is ready. Until it is applied, no take gets the tuples that it changes. */
@@ -297,7 +299,7 @@ export class Parts {
         this.#first = { request, footprint };
         if (first !== undefined) this.#context.parked.unpark(first);
       }
-      awaitIntents(this.#context, [intent], age, again, giveUp);
+      changeAfter(this.#context, intent, age, again, giveUp);
     };
     if (known !== undefined || (this.#first?.request.age ?? Number.POSITIVE_INFINITY) <= age)
       wait(known);

@@ -125,6 +125,8 @@ class Planner {
       const { action } = each;
       const invalid = 'template' in action && this.#checkGuard(action);
       if (invalid) return { kind: 'veto', rejection: merge(invalid, { position: each.position }) };
+      const rival = 'template' in action && this.#intentOnChoice(action);
+      if (rival) return { kind: 'locked', intent: rival };
       const change = 'template' in action ? this.#withTarget(plan, each, action) : each;
       if (change === 'searches') return change;
       if (change !== each && change !== undefined)
@@ -152,6 +154,15 @@ class Planner {
     const use = { space: this.#planning.space, template, summed };
     const mismatch = fieldMismatch(this.#context, use);
     return mismatch ?? (this.#fixesKey(template) ? undefined : rejected('open-key'));
+  }
+
+  /** T14: an intent that could make a change choose another of several matches. Its commit may have been answered. */
+  #intentOnChoice({ template }: Guarded): Intent | undefined {
+    const { state, allMatcher } = this.#context;
+    const { space, isForRead } = this.#planning;
+    if (isForRead || state.intents.count === 0 || allMatcher.findsByKey({ space, template }))
+      return undefined;
+    return state.intents.changersOf(space, template)[0];
   }
 
   /** Semantics 3.11: whether no split can ever divide the matches of a template. */

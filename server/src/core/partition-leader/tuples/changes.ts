@@ -13,10 +13,11 @@ import type { RequestRejection } from '../../../schema/rejections.ts';
 import { storedOutcome } from '../../partition/apply.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { lockedTooLong, tooManyDeliveries } from '../context/admission.ts';
-import { awaitClient, awaitIntents, busyMsMax } from '../context/awaiting.ts';
+import { awaitClient, busyMsMax } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { Blocker } from '../wait-queue/parked-calls.ts';
+import { changeAfter } from './earlier-intents.ts';
 import type { OutboxMessages } from './outbox-delivery.ts';
 
 /** A retry waits at most this long for the outbox, in ms. A receiver may have no leader. */
@@ -98,7 +99,7 @@ export class Changes {
     else if (intent !== undefined) {
       const { age = ageOfNow(this.#context) } = sent;
       const giveUp = (): void => this.reject(sent, lockedTooLong);
-      awaitIntents(this.#context, [intent], age, () => this.#decide({ ...sent, age }), giveUp);
+      changeAfter(this.#context, intent, age, () => this.#decide({ ...sent, age }), giveUp);
     } else this.retry(sent);
   }
 

@@ -2,14 +2,17 @@
  * Keeps a take from passing a transaction that may have committed. Its home answers before this partition learns the
  * outcome, and the take must not get a tuple that it would not get afterwards (protocol T14).
  */
+
 import type { Template } from '@tuplet/proto';
 import type { TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { Effect, Intent } from '../../../schema/gen/log.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
 import { noRow } from '../../partition/store/rows.ts';
+import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { mayOverlap } from '../search/conditions.ts';
+import { WaitingTake } from './waiter.ts';
 
 /** An intent that a take must wait for, unless it needs only older tuples. */
 export interface EarlierIntent {
@@ -42,6 +45,31 @@ export function earlierIntent(
     if (first === undefined || fromId < first.fromId) first = { intent, fromId };
   }
   return first && { intent: first.intent, fromId: first.fromId, precedesTake };
+}
+
+/** Whether a waiting take matches a tuple that the intent adds or changes. */
+export function servesTake(
+  { state, waitQueue }: LeaderContext,
+  { space, effects }: Intent,
+): boolean {
+  if (waitQueue.count === 0) return false;
+  return effects.some(({ kind, tuple, contents }) => {
+    const row = kind === 'insert' && tuple ? state.tuples.rowOf(tuple) : noRow;
+    const bytes = row === noRow ? contents?.bytes : state.tuples.bytesOf(row);
+    return bytes !== undefined && waitQueue.firstFor(space, bytes) instanceof WaitingTake;
+  });
+}
+
+/** Like `awaitIntents`, but the takes that the intent serves come first (Q3), because its commit may have been answered. */
+export function changeAfter(
+  context: LeaderContext,
+  intent: Intent,
+  age: number,
+  change: () => void,
+  giveUp: () => void,
+): void {
+  const resume = servesTake(context, intent) ? () => context.parked.defer(change) : change;
+  awaitIntents(context, [intent], age, resume, giveUp);
 }
 
 /** Finds the tuples of an intent that matter to a take. */

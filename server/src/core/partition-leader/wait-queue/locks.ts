@@ -118,6 +118,11 @@ export class Locks {
     this.#skipped.add(blocker, tuple);
   }
 
+  /** Whether a waiter has passed over a tuple because of this intent or reservation. */
+  holdsUpWaiters(blocker: object): boolean {
+    return this.#skipped.first(blocker) !== undefined;
+  }
+
   /** Call it when an intent or a reservation has ended. */
   ended(blocker: object): void {
     this.#observers.parked.unpark(blocker);
