@@ -365,6 +365,11 @@ export class FakeServer {
   }
 
   #write(connection: FakeConnection, call: SeenCall): void {
+    // It declines shared writes.
+    if (numberIn(call.fields, 5) === 1) {
+      this.#finish(connection, call, 3, new Uint8Array(), []);
+      return;
+    }
     const tuple = bytesIn(fieldsOf(bytesIn(call.fields, 3) ?? new Uint8Array()), 1);
     if (tuple === undefined) throw new Error('a write has a tuple');
     const id = this.nextTuple;

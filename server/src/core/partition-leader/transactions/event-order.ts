@@ -40,6 +40,7 @@ export function eventOrderLock(
     const defined = row === noRow ? definitions.ofTuple(space, bytes) : definitions.ofRow(row);
     const { isUnique, forbidsSplit, tags: shared } = defined?.definition ?? {};
     if (isUnique && !forbidsSplit && shared?.length === 1 && !readers.spaces.has(space)) continue;
+    if (row === noRow) offsets.scan(bytes);
     const tag = tagOf(bytes);
     if (tag === undefined) return 'impossible';
     for (const each of shared ?? [tag]) tags.set(identityOfValue(each), each);
@@ -53,9 +54,8 @@ export function eventOrderLock(
   return isProblem(template) ? 'impossible' : template;
 }
 
-/** The tag of a tuple or a stub. Undefined if its first field is too large for one. */
+/** The tag of the tuple or stub in `offsets`. Undefined if its first field is too large for one. */
 function tagOf(bytes: Uint8Array): Value | undefined {
-  offsets.scan(bytes);
   const [start, end] = [offsets.start(0), offsets.end(0)];
   const isTag = end - start <= tagBytesMax && isComplete(bytes, start);
   return isTag ? decodeValue(bytes.subarray(start, end)) : undefined;
