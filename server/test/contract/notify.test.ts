@@ -284,7 +284,7 @@ test('a subscriber resumes after 18 MB of events that did not match [8.7]', asyn
 });
 
 test('a partition keeps 10 minutes of events, and an older cursor gets CURSOR_COMPACTED [8.8, 8.9]', async (t) => {
-  const { node, bare } = await startHouse(t);
+  const { node, bare, changes } = await startHouse(t);
   const stream = bare.notify({ space: jobs, from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
   const request = resumption(stream);
@@ -299,5 +299,7 @@ test('a partition keeps 10 minutes of events, and an older cursor gets CURSOR_CO
   within.stream.cancel();
   await node.advance(11_000);
   await write(3);
+  // After a split, that write can have left the old events alone. Their partition removes them once it is idle.
+  if (changes() > 0) await node.advance(610_000);
   t.is((await bare.notify(request).failed).reason, 'CURSOR_COMPACTED');
 });
