@@ -229,7 +229,7 @@ export const clusterMutants: readonly Mutant[] = [
   one(
     'a resent change of the spaces is made again',
     clusterMap,
-    'this.#results.of(command) ?? this.#change(command)',
+    'this.#resultOf(command) ?? this.#change(command)',
     'this.#change(command)',
   ),
   one(

@@ -354,7 +354,7 @@ export class ClusterMap {
         return this.#bootstrap(command, entry.level);
       case 'create-space':
       case 'drop-space':
-        return this.#results.of(command) ?? this.#change(command);
+        return this.#resultOf(command) ?? this.#change(command);
       case 'forget-space':
         this.#dropped.delete(command.space);
         return { kind: 'done' };
@@ -497,6 +497,13 @@ export class ClusterMap {
     this.#lineage = this.#lineage.with({ merges });
     this.#placementVersion += 1;
     this.#now.epoch += 1;
+  }
+
+  /** The stored result of a repeated request, if any, with all quotas of its space. */
+  #resultOf(command: CreateSpaceCommand | DropMapSpaceCommand): MapOutcome | undefined {
+    const result = this.#results.of(command);
+    const space = this.#byId.get(result?.space.id as SpaceId);
+    return result === undefined || space === undefined ? result : { ...result, space };
   }
 
   #change(command: CreateSpaceCommand | DropMapSpaceCommand): MapOutcome {

@@ -31,8 +31,13 @@ export class MapResults {
     return this.#results.get(keyOf({ kind: done, space: { name }, requestId }));
   }
 
+  /** Stores only the oldest quotas. A result can outlive its space, and must then not prevent a lower level. */
   keep(result: MapResult): void {
-    this.#results.set(keyOf(result), result);
+    const { space } = result;
+    const { tuplesMax = 0, bytesMax = 0, writeRateMax = 0 } = space.settings.quotas ?? {};
+    const quotas = space.settings.quotas && { tuplesMax, bytesMax, writeRateMax };
+    const settings = { ...space.settings, quotas };
+    this.#results.set(keyOf(result), { ...result, space: { ...space, settings } });
     if (this.#results.size <= mapResultsMax) return;
     const [oldest] = this.#results.keys();
     if (oldest !== undefined) this.#results.delete(oldest);
