@@ -7,8 +7,8 @@ import type { CallInit, TakeRequestInit, WriteRequestInit } from '@tuplet/proto/
 import { errorFor, type TupletError } from '../error.ts';
 import { Operation, type OperationInput, type Responses } from './operation.ts';
 
-/** Larger requests gain little from sharing, and would delay each other. In bytes. */
-const sharedBytesMax = 262_144;
+/** In bytes. Large tuples gain little from sharing, and a proxy that accepts each of them could reject them together. */
+const sharedBytesMax = 60_000;
 
 /** What a shared call does with its members. */
 export interface SharedCallHost {

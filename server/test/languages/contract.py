@@ -186,7 +186,7 @@ def connect():
 
 
 def acknowledge(session, sequence, tuple_id):
-    receipt = session_pb2.Receipt(sequence=sequence, tuple_id=tuple_id)
+    receipt = common_pb2.Receipt(sequence=sequence, tuple_id=tuple_id)
     answer = session.stub.Acknowledge(
         session_pb2.AcknowledgeRequest(
             session_id=session.id, low_watermark=session.low_watermark, receipts=[receipt]
