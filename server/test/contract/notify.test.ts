@@ -31,7 +31,9 @@ test('every kind of event is reported with its tuple, and only for matching tupl
   const operation = session.operation(1);
   t.is((await bare.call(methods.take, { ...ask, operation })).found.length, 1);
   await bare.call(contract.SessionService.methods.closeSession, { sessionId: session.id });
-  await space.increment(['job', 1], 1);
+  // If the partition of the tuple splits or merges, it learns later that the session has ended.
+  await stream.until(() => stream.events.length === 3);
+  t.is(await space.increment(['job', 1], 1), 2);
   await space.renew(id, 3_000);
   await space.delete(await space.write(['job', 3]));
   await node.advance(3_200);
@@ -267,12 +269,19 @@ test('a partition keeps 8 MiB of events, and an older cursor gets CURSOR_COMPACT
 });
 
 test('a subscriber resumes after 18 MB of events that did not match [8.7]', async (t) => {
-  const { space, bare } = await startHouse(t);
+  const { space, bare, server, node } = await startHouse(t);
   const wanted = { space: jobs, template: template('job', 'wanted') };
   const stream = bare.notify({ ...wanted, from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
   const large = 'x'.repeat(900_000);
-  for (let at = 0; at < 20; at += 1) await space.write(['job', large]);
+  const fill = async (): Promise<void> => {
+    for (let at = 0; at < 20; at += 1) {
+      await space.write(['job', large]);
+      // A stream can need a timer to follow a split, and must not fall behind by 8 MiB.
+      if (server.withoutChurn !== undefined) await node.advance(200);
+    }
+  };
+  await (server.withoutChurn?.(fill) ?? fill());
   await space.write(['job', 'wanted']);
   await stream.until(() => stream.events.length === 1);
   stream.stream.cancel();
