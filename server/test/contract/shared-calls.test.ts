@@ -129,6 +129,14 @@ test('concurrent writes fill a quota, although they do not all fit [4.4]', async
   t.is((await outcomesOf(writes)).filter((outcome) => outcome === 'ok').length, 3);
 });
 
+test('concurrent writes do not overdraw the rate together [10.10]', async (t) => {
+  const { space, client } = await startHouse(t, exactQuotas);
+  await client.admin.setSpaceQuotas(space.name, { maxWriteRate: 10 });
+  const writes = numbers(200).map((id) => space.write(['task', id], { timeoutMs: 500 }));
+  const written = (await outcomesOf(writes)).filter((outcome) => outcome === 'ok').length;
+  t.true(written >= 10 && written < 50, `${written} writes`);
+});
+
 test('takes that find too few tuples wait for more, in their order [4.4]', async (t) => {
   const { space } = await startHouse(t);
   await space.write(['task', 0]);

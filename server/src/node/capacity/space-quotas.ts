@@ -88,7 +88,9 @@ export class Quotas {
     if (full !== undefined) return full;
     // The results of workers count, but are always accepted: otherwise finished work would be lost.
     if (growth.isWork || growth.isPart || writeRateMax === 0) return undefined;
-    if (this.#leftOf(id, writeRateMax).count >= 1) return undefined;
+    // A single call can overdraw the rate. Otherwise a large one could never pass.
+    const needed = growth.isShared ? growth.writes : 1;
+    if (this.#leftOf(id, writeRateMax).count >= needed) return undefined;
     const message = `space ${name} has reached its quota of ${writeRateMax} writes per second; write more slowly, or raise the quota with \`tuplet space set ${name} --max-write-rate NUMBER\``;
     return { reason: 'WRITE_RATE', message };
   }

@@ -133,8 +133,11 @@ export function rejectionOfChange(
     change.kind === 'cancel' || change.kind === 'renew'
       ? undefined
       : (rejectionOfSpace(context, space) as RequestRejection | undefined);
-  if (change.kind === 'write')
-    rejection ??= rejectionOfGrowth(context, growthOfWrites(space, change.tuples));
+  if (change.kind === 'write') {
+    const growth = growthOfWrites(space, change.tuples);
+    const isShared = change.sharedCount !== undefined;
+    rejection ??= rejectionOfGrowth(context, isShared ? merge(growth, { isShared }) : growth);
+  }
   if (change.kind === 'commit' && change.parts.length > 1)
     rejection ??= rejectionOfGrowth(context, growthOfParts(change));
   if (change.kind === 'settle') {

@@ -28,6 +28,8 @@ export interface Growth {
   readonly isCopy?: boolean;
   /** Whether it is one of several parts, whose home has checked the rate of writes for all of them. */
   readonly isPart?: boolean;
+  /** Whether each write is a call of its own (K4), so that the rate must have room for all of them. */
+  readonly isShared?: boolean;
   /** True for the sum of parts that were already admitted. It is only compared with the whole quota. */
   readonly isAdmitted?: boolean;
 }
