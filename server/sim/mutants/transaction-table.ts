@@ -59,8 +59,8 @@ export const transactionMutants: readonly Mutant[] = [
   one(
     'T4: reads ignore intents',
     reads,
-    'awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, after(run)',
-    'awaitIntents(this.#context, [], Number.POSITIVE_INFINITY, after(run)',
+    'awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, resume',
+    'awaitIntents(this.#context, [], Number.POSITIVE_INFINITY, resume',
   ),
   one('T4: takes ignore intents', finder, 'state.intents.protectorOf(row) ?? ', '', {
     file: `${partition}/apply.js`,
@@ -165,6 +165,15 @@ export const transactionMutants: readonly Mutant[] = [
       `${leader}/transactions/run.js`,
       'openReads.areValid(this.#watches)',
       'true',
+    ),
+  ),
+  tested(
+    `${leader}/transactions/test/transactions.test.js`,
+    one(
+      'T4: a read that has waited ignores later intents',
+      reads,
+      'isLaterPage && waiting.intentWait',
+      'waiting.intentWait',
     ),
   ),
   tested(

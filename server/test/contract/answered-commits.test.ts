@@ -94,6 +94,33 @@ ordered('a waiting take gets the tuple of a commit before a newer one [15.1]', a
   t.deepEqual(await rightAfter(t, house, (tx) => tx.write(['job', 1, 0]), later), ['job', 1, 0]);
 });
 
+for (const priority of [undefined, 2])
+  ordered(
+    `a waiting take gets the record that a commit has made a match, by ${priority ? 'priority' : 'age'} [15.1]`,
+    async (t) => {
+      const house = await start(t, priority);
+      const { space, node } = house;
+      await space.write(['job', 1, 0]);
+      const taking = space.take(['job', m.int, m.atLeast(1)]);
+      await node.advance(20);
+      const later = (): Promise<unknown> => space.write(['job', 2, 1]).then(() => taking);
+      t.deepEqual(await rightAfter(t, house, (tx) => tx.put(['job', 1, 9]), later), ['job', 1, 9]);
+    },
+  );
+
+ordered(
+  'a waiting take gets the urgent job of a commit before an older record [15.1]',
+  async (t) => {
+    const house = await start(t, 2);
+    const { space, node } = house;
+    await space.write(['job', 1, 0]);
+    const taking = space.take(['job', m.int, m.atLeast(1)]);
+    await node.advance(20);
+    const later = (): Promise<unknown> => space.put(['job', 1, 1]).then(() => taking);
+    t.deepEqual(await rightAfter(t, house, (tx) => tx.write(['job', 2, 9]), later), ['job', 2, 9]);
+  },
+);
+
 /** Each returns the number of jobs that it sees. */
 const listings: Record<string, (house: House) => Promise<number>> = {
   count: ({ space }) => space.count(jobs),

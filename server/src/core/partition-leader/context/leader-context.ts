@@ -65,8 +65,8 @@ export class LeaderContext {
   readonly load: LoadSample;
   /** Tuples that are new, changed or released. Waiters may get them. */
   readonly freed: TupleId[] = [];
-  /** T14: orders intents among the takes. Those of an earlier leader have none. */
-  readonly intentSerials: WeakMap<Intent, number> = new WeakMap();
+  /** T14: orders intents among the takes, and among the changes of tuples. Those of an earlier leader are missing. */
+  readonly intentArrivals: WeakMap<Intent, { serial: number; revision: number }> = new WeakMap();
   /** The intents whose outcome is in an entry in flight. */
   readonly endingIntents: WeakSet<Intent> = new WeakSet();
   /** T10: asks the home of an intent to abort it. */

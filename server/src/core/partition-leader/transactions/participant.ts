@@ -163,14 +163,9 @@ export class Participant {
     return true;
   }
 
-  /**
-   * T14: whether no call can pass the intent. A read that already waits or searches ignores later intents, so it could
-   * see what follows this commit, but not the commit.
-   */
+  /** T14: whether no later event can pass those of the intent. */
   #allowsEarlyAnswer({ templateCount }: Preparing, intent: Intent): boolean {
-    const { state, parked, searches } = this.#context;
-    const others = state.intents.inSpace(intent.space).filter((each) => each !== intent);
-    if (searches.count > 0 || others.some((each) => parked.has(each))) return false;
+    const { state } = this.#context;
     return (
       intent.templates.length === templateCount || eventOrderLock(state, intent) === 'needless'
     );

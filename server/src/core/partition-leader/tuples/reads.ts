@@ -16,7 +16,11 @@ import { answerTooLarge, lockedTooLong, rejectionOfMemory } from '../context/adm
 import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { countAnswerRow, lookupBytes, rowBytes, work } from '../search/comparison-budget.ts';
+import { everything } from '../search/conditions.ts';
+import type { Search } from '../search/search.ts';
+import type { SearchCaller } from '../search/searches.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
+import { IntentWait } from './intent-wait.ts';
 import { accepts, SkippedTuples } from './skipped-tuples.ts';
 import { WaitingCall } from './waiter.ts';
 
@@ -30,12 +34,19 @@ class WaitingRead extends WaitingCall {
   woken: StoredTuple | undefined = undefined;
   /** A match that came while older ones could exist. The read gets it if its search finds none. */
   fallback: StoredTuple | undefined = undefined;
-  /** T4: whether it waits for intents now, or has done so. */
-  intents: 'none' | 'pending' | 'awaited' = 'none';
+  /** T4: set once intents have kept it from answering. */
+  intentWait: IntentWait | undefined = undefined;
+  /** Whether it waits for them now. */
+  isLocked = false;
 
   constructor(from: RouterId, read: Read, context: LeaderContext) {
     super(from, read, context);
     this.states = read.states;
+  }
+
+  /** Pages need not describe one instant, so a scan never delays writers. */
+  get isLaterPage(): boolean {
+    return this.query.after !== undefined;
   }
 
   /** Whether a new match ends its wait even if it is gone at once. Several must exist at one instant. */
@@ -100,9 +111,9 @@ export class Reads implements RowObserver {
     if (tuple !== undefined) {
       const { intents, tuples } = this.#context.state;
       const intent = intents.changerOf(tuples.rowIn(message.query.space, tuple));
-      this.#afterIntents(from, message, intent ? [intent] : [], () =>
-        this.#readOne(from, message, tuple),
-      );
+      const run = (): void => this.#readOne(from, message, tuple);
+      if (intent === undefined) run();
+      else this.#afterIntents(from, message, [intent], run);
     } else if (waiting === undefined) this.#poll(new WaitingRead(from, message, this.#context));
     else {
       waiting.isWaitEnded ||= message.waitEnded;
@@ -131,31 +142,36 @@ export class Reads implements RowObserver {
     this.#confirmed(from, call, tuples ? { kind: 'found', tuples } : { kind: 'nothing' });
   }
 
-  /** T4: a call waits for the intents that it meets when it arrives. Later ones are concurrent with it. */
+  /** T4: a single tuple cannot change while an intent locks it, so its read can ignore the intents that come later. */
   #afterIntents(
     from: RouterId,
     message: Read | Count | Get,
     intents: readonly Intent[],
     run: () => void,
   ): void {
+    this.#park(from, message, run, (resume, giveUp) =>
+      awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, resume, giveUp),
+    );
+  }
+
+  /** Counts the memory of a call while `wait` lasts, and then runs it. */
+  #park(
+    from: RouterId,
+    message: Read | Count | Get,
+    run: () => void,
+    wait: (resume: () => void, giveUp: () => void) => void,
+  ): void {
     const context = this.#context;
     const fail = (rejection: RequestRejection): void =>
       context.answer(from, message.call, { ...rejection, kind: 'rejected' });
-    const noRoom = intents.length > 0 ? context.keep(message, false) : undefined;
     const after = (next: () => void) => (): void => {
       context.release(message);
       next();
     };
-    if (intents.length === 0) run();
-    else if (noRoom !== undefined) fail(noRoom);
-    else
-      awaitIntents(
-        this.#context,
-        intents,
-        Number.POSITIVE_INFINITY,
-        after(run),
-        after(() => fail(lockedTooLong)),
-      );
+    const giveUp = after(() => fail(lockedTooLong));
+    const noRoom = context.keep(message, false);
+    if (noRoom === undefined) wait(after(run), giveUp);
+    else fail(noRoom);
   }
 
   /** Reads by unique keys, all at one instant. If intents keep preventing that, the router needs a transaction. */
@@ -191,9 +207,17 @@ export class Reads implements RowObserver {
     }
   }
 
-  tally(from: RouterId, message: Count): void {
-    const intents = this.#context.state.intents.changersOf(message.space, message.template);
-    this.#afterIntents(from, message, intents, () => this.#tally(from, message));
+  /** T4: counts at an instant when no intent can change the matches. */
+  tally(from: RouterId, message: Count, earlier?: IntentWait): void {
+    const { space, template } = message;
+    if (this.#context.state.intents.changersOf(space, template).length === 0) {
+      this.#tally(from, message);
+      return;
+    }
+    const wait =
+      earlier ?? new IntentWait(this.#context, { space, template: template ?? everything });
+    const again = (): void => this.tally(from, message, wait);
+    this.#park(from, message, again, (resume, giveUp) => wait.wait(resume, giveUp));
   }
 
   #tally(from: RouterId, message: Count): void {
@@ -227,8 +251,22 @@ export class Reads implements RowObserver {
       return;
     }
     const rejection = rejectionOfMemory(this.#context, space, 'requests');
-    if (rejection === undefined) this.#context.searches.add({ router: from, call }, search, say);
+    if (rejection === undefined) this.#continue({ router: from, call }, search, say);
     else this.#context.answer(from, call, rejection);
+  }
+
+  /** Runs a search over several turns. T4: it ends when no intent can change its result, and need not begin again. */
+  #continue(caller: SearchCaller, search: Search, done: () => void): void {
+    const { state, searches } = this.#context;
+    const wait = new IntentWait(this.#context, search);
+    const finish = (): void => {
+      if (state.intents.changersOf(search.space, search.template).length === 0) done();
+      else {
+        const catchUp = searches.pause(caller, search, finish);
+        wait.wait(() => catchUp(this.#sliceBytes));
+      }
+    };
+    searches.add(caller, search, finish);
   }
 
   /** Wakes all matching reads. */
@@ -286,7 +324,7 @@ export class Reads implements RowObserver {
     if (waiting.entry === undefined || waiting.search !== undefined) return;
     const { query, woken } = waiting;
     // An intent can have added an older match.
-    const isFirst = woken !== undefined && waiting.intents === 'none';
+    const isFirst = woken !== undefined && waiting.intentWait === undefined;
     if (isFirst && query.max === 1 && query.order === undefined)
       this.#decide(waiting, { tuples: [woken], isTooLarge: false });
     else this.#poll(waiting);
@@ -300,10 +338,12 @@ export class Reads implements RowObserver {
     if (search.begin(this.#sliceBytes)) decide();
     else if (this.#wait(waiting)) {
       waiting.search = search;
-      this.#context.searches.add(waiting, search, () => {
+      const done = (): void => {
         waiting.search = undefined;
         decide();
-      });
+      };
+      if (waiting.isLaterPage) this.#context.searches.add(waiting, search, done);
+      else this.#continue(waiting, search, done);
     }
   }
 
@@ -319,12 +359,12 @@ export class Reads implements RowObserver {
     const isEnough = isTooLarge || tuples.length >= enoughFor(query);
     // A match that came in time beats the end of the wait.
     if (!isEnough && this.#skipped.compare(waiting)) return;
-    if ((isEnough || waiting.isWaitEnded) && this.#awaitsIntents(waiting, isEnough)) {
+    if ((isEnough || waiting.isWaitEnded) && this.#awaitsIntents(waiting)) {
       waiting.fallback = seen;
       return;
     }
     if (!isEnough && !waiting.isWaitEnded) {
-      if (waiting.intents === 'awaited') waiting.intents = 'none';
+      if (!waiting.isLocked) waiting.intentWait = undefined;
       waiting.lacking = query.min - tuples.length;
       this.#wait(waiting);
       return;
@@ -335,18 +375,19 @@ export class Reads implements RowObserver {
     else this.#confirmed(router, call, isEnough ? { kind: 'found', tuples } : { kind: 'nothing' });
   }
 
-  /** T4. Too few matches are no answer while any intent may have more. Returns whether the read waits. */
-  #awaitsIntents(waiting: WaitingRead, isEnough: boolean): boolean {
-    const { state } = this.#context;
-    const { space, template } = waiting.query;
-    if (waiting.intents === 'pending') return true;
-    if (isEnough && waiting.intents === 'awaited') return false;
-    const intents = state.intents.changersOf(space, template);
+  /** T4: a read answers at an instant when no intent can change its matches. Returns whether it waits. */
+  #awaitsIntents(waiting: WaitingRead): boolean {
+    const { query, isLaterPage } = waiting;
+    if (waiting.isLocked) return true;
+    if (isLaterPage && waiting.intentWait !== undefined) return false;
+    const intents = this.#context.state.intents.changersOf(query.space, query.template);
     if (intents.length === 0 || !this.#wait(waiting)) return intents.length > 0;
-    waiting.intents = 'pending';
-    awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, () => {
-      waiting.intents = 'awaited';
-      this.#awake.add(waiting);
+    waiting.isLocked = true;
+    waiting.intentWait ??= new IntentWait(this.#context, query);
+    waiting.intentWait.wait(() => {
+      waiting.isLocked = false;
+      // At once, because the next entry can be another intent.
+      this.#wake(waiting);
     });
     return true;
   }

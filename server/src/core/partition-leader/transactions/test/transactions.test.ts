@@ -84,9 +84,11 @@ function commit(home: TestingPartition, age: number, ...parts: RequestedPart[]):
   home.settle();
 }
 
-/** Delivers the messages that one partition has sent so far. */
+/** Delivers the messages that one partition has sent to another so far. */
 function send(from: TestingPartition, to: TestingPartition): void {
-  for (const { message } of from.between.splice(0)) to.receiveLeader(message);
+  for (const sent of from.between.splice(0))
+    if (sent.to === to.partition) to.receiveLeader(sent.message);
+    else from.between.push(sent);
   to.settle();
 }
 
@@ -200,6 +202,80 @@ test('T4: a read does not answer "nothing" while an intent may have added a matc
   t.deepEqual(there.kinds(), []);
   deliverBetween(here, there);
   t.deepEqual(found(there), [7]);
+});
+
+/** No index serves it, so a search reads all mails. */
+const urgentMails = template('mail', any, { kind: 'list-of', matcher: range(1, 1) });
+
+/** A partition with mails that are not urgent. They are records, so an intent does not lock their tag. */
+function withMails(count: number): TestingPartition {
+  const group = newGroup(2, { searchSliceRows: 8 });
+  define(group, 'mail', { isUnique: true });
+  put(group, ...Array.from({ length: count }, (_, at) => newTuple('mail', 100 + at, [0])));
+  return group;
+}
+
+/** Each asks for all urgent mails. */
+const listings = {
+  count: { kind: 'count', call: 5, space: testSpace, template: urgentMails, states: ['ready'] },
+  read: read(5, urgentMails, { query: query(urgentMails, { max: 100 }), waitEnded: true }),
+} as const;
+
+/** Lets the searches run, and returns how many mails the listing has seen. Undefined if it still waits. */
+function listed(group: TestingPartition): number | undefined {
+  do group.settle();
+  while (group.leader?.hasSlices);
+  return group.take('counted')[0]?.count ?? group.take('found')[0]?.tuples.length;
+}
+
+/** Lets a new home commit an urgent mail. Its outcome is on its way. */
+function mailFrom(partition: number, there: TestingPartition): TestingPartition {
+  const home = newGroup(partition);
+  const age = there.state.timestampMs * agesPerMs + partition;
+  const mail = writing(newTuple('mail', partition, [1]));
+  commit(home, age, part(home, [writing(newTuple('sent'))]), part(there, [mail]));
+  send(home, there);
+  send(there, home);
+  return home;
+}
+
+for (const [name, listing] of Object.entries(listings))
+  for (const [search, bystanders] of Object.entries({ short: 1, long: 100 })) {
+    test(`T4: a ${search} ${name} does not see a write without the commit before it [4.2]`, (t) => {
+      const there = withMails(bystanders);
+      const first = mailFrom(1, there);
+      there.receive(1, listing);
+      t.is(listed(there), undefined);
+      const second = mailFrom(3, there);
+      put(there, newTuple('mail', 0, [1]));
+      send(first, there);
+      t.is(listed(there), undefined);
+      send(second, there);
+      t.is(listed(there), 3);
+    });
+
+    test(`T4: overlapping commits do not starve a ${search} ${name} [3.13]`, (t) => {
+      const there = withMails(bystanders);
+      let home = mailFrom(3, there);
+      there.receive(1, listing);
+      while (listed(there) === undefined && home.partition < 20) {
+        const next = mailFrom(home.partition + 1, there);
+        send(there, home);
+        send(home, there);
+        home = next;
+      }
+      t.true(home.partition < 10);
+    });
+  }
+
+test('T4: a long count does not see a write without a commit that came during its search [4.2]', (t) => {
+  const there = withMails(1_000);
+  there.receive(1, listings.count);
+  const home = mailFrom(1, there);
+  put(there, newTuple('mail', 0, [1]));
+  t.is(listed(there), undefined);
+  send(home, there);
+  t.is(listed(there), 2);
 });
 
 test('T4: a take gets a tuple again after the abort of its intent [15.3]', (t) => {
