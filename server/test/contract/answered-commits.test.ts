@@ -121,6 +121,22 @@ ordered(
   },
 );
 
+ordered(
+  'a waiting claim gets the urgent job of a commit when a limit admits one [7.11]',
+  async (t) => {
+    const house = await startHouse(t);
+    const { space, node } = house;
+    await space.define('job', { key: 1, unique: true, priority: 2, concurrency: { total: 1 } });
+    await space.writeMany([1, 2].map((id) => ['job', id, 0]));
+    const running = await space.claim(jobs);
+    const waiting = space.claim(jobs);
+    await node.advance(20);
+    const later = (): Promise<unknown> =>
+      running.complete().then(async () => (await waiting).tuple);
+    t.deepEqual(await rightAfter(t, house, (tx) => tx.write(['job', 3, 9]), later), ['job', 3, 9]);
+  },
+);
+
 /** Each returns the number of jobs that it sees. */
 const listings: Record<string, (house: House) => Promise<number>> = {
   count: ({ space }) => space.count(jobs),

@@ -403,7 +403,6 @@ export class Leader implements RowObserver {
     const needsTicks = [
       this.#context,
       this.#limiter,
-      this.#transactionReads,
       this.#waiters,
       this.#jobWaiters,
       this.#wakeUps,
@@ -428,7 +427,6 @@ export class Leader implements RowObserver {
     this.#jobWaiters.tick();
     this.#readers.tick();
     this.#limiter.tick();
-    this.#transactionReads.tick();
     this.#context.tick();
     this.flush();
   }
@@ -436,7 +434,7 @@ export class Leader implements RowObserver {
   /** Whether `flush` has more work for the next turn. */
   get hasSlices(): boolean {
     const { indexes, searches, queues, parked, waitQueue, freed, ports } = this.#context;
-    if (indexes.builds.size > 0 || searches.hasSlices || freed.length > 0) return true;
+    if (indexes.builds.size > 0 || searches.count > 0 || freed.length > 0) return true;
     if (queues.hasSlices || queues.opened.size + queues.rebuilt.size > 0) return true;
     if (this.#sweeps.hasSlices || this.#jobWaiters.hasSlices || waitQueue.hasDue) return true;
     if (parked.hasResumed && ports.hasRoom()) return true;

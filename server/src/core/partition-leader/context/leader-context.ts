@@ -18,6 +18,7 @@ import { PendingAmounts } from '../wait-queue/pending-amounts.ts';
 import { Reservations } from '../wait-queue/reservations.ts';
 import { WaitQueue } from '../wait-queue/wait-queue.ts';
 import { Conflicts } from './conflicts.ts';
+import { KeptSearches } from './kept-searches.ts';
 import { LoadSample } from './load-sample.ts';
 import { chargeOf } from './message-bytes.ts';
 import { OpenReads } from './open-reads.ts';
@@ -57,6 +58,7 @@ export class LeaderContext {
   readonly allMatcher: TupleMatcher;
   /** The searches of reads, takes and changes that need more than one turn. */
   readonly searches: Searches;
+  readonly keptSearches: KeptSearches = new KeptSearches(this);
   /** Decides which job is next, for tags whose definition needs that. */
   readonly queues: Queues;
   readonly budgets: Budgets = new Budgets(this);
@@ -65,8 +67,10 @@ export class LeaderContext {
   readonly load: LoadSample;
   /** Tuples that are new, changed or released. Waiters may get them. */
   readonly freed: TupleId[] = [];
-  /** T14: orders intents among the takes, and among the changes of tuples. Those of an earlier leader are missing. */
-  readonly intentArrivals: WeakMap<Intent, { serial: number; revision: number }> = new WeakMap();
+  /** T14: orders intents among the takes. Those of an earlier leader have none. */
+  readonly intentSerials: WeakMap<Intent, number> = new WeakMap();
+  /** T14: the intents whose homes can answer before they end. */
+  readonly earlyIntents: WeakSet<Intent> = new WeakSet();
   /** The intents whose outcome is in an entry in flight. */
   readonly endingIntents: WeakSet<Intent> = new WeakSet();
   /** T10: asks the home of an intent to abort it. */
@@ -179,7 +183,8 @@ export class LeaderContext {
 
   /** Whether any call waits for a tick. */
   get needsTicks(): boolean {
-    return this.parked.needsTicks || this.reservations.count > 0 || this.openReads.needsTicks;
+    const { parked, reservations, openReads, keptSearches } = this;
+    return parked.needsTicks || openReads.needsTicks || reservations.count + keptSearches.count > 0;
   }
 
   /** A search with the cheapest index for its states. */
@@ -216,6 +221,7 @@ export class LeaderContext {
     this.parked.tick(nowMs);
     this.reservations.tick(nowMs);
     this.openReads.tick();
+    this.keptSearches.tick();
     this.queues.tick();
     this.indexes.tick();
     if (this.nowMs >= this.waitEndMs) this.proposeWaiting();

@@ -65,34 +65,8 @@ export class Searches {
     return this.#open.size;
   }
 
-  /** Whether any search needs the next turn. One that is paused does not. */
-  get hasSlices(): boolean {
-    return !this.#cheap.isEmpty || !this.#costly.isEmpty;
-  }
-
   /** Adds a search. The searches of waiting jobs have no caller. */
   add(caller: SearchCaller | undefined, search: SlicedSearch, done: () => void): void {
-    this.#register(caller, search, done);
-    this.#queueOf(search).add(search);
-  }
-
-  /**
-   * Keeps a search that has just ended up to date. The returned function lets it catch up, at once if `bytesMax` is
-   * enough, and then calls `done`.
-   */
-  pause(caller: SearchCaller, search: SlicedSearch, done: () => void): (bytesMax: number) => void {
-    this.#register(caller, search, done);
-    this.#observers.add(search);
-    return (bytesMax) => {
-      if (!this.#open.has(search)) return;
-      if (search.resume(bytesMax)) {
-        this.drop(search);
-        done();
-      } else this.#queueOf(search).add(search);
-    };
-  }
-
-  #register(caller: SearchCaller | undefined, search: SlicedSearch, done: () => void): void {
     const key = caller && callKey(caller.router, caller.call);
     this.#open.set(search, { caller, key, done });
     const { space, template } = search;
@@ -103,6 +77,7 @@ export class Searches {
       templates: [template],
     });
     if (key !== undefined) this.#byCall.set(key, search);
+    this.#queueOf(search).add(search);
   }
 
   drop(search: SlicedSearch): void {
@@ -166,11 +141,6 @@ class SearchQueue {
   /** In both maps, the space whose turn is next comes first, and so does its next search. No set is empty. */
   readonly #running = new Map<SpaceId, Set<SlicedSearch>>();
   readonly #waiting = new Map<SpaceId, Set<SlicedSearch>>();
-
-  /** A search waits only while another one runs. */
-  get isEmpty(): boolean {
-    return this.#running.size === 0;
-  }
 
   /** Whether a new search of this space must wait. */
   isBusy(space: SpaceId): boolean {

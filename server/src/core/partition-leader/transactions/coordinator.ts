@@ -278,7 +278,7 @@ export class Coordinator {
         bytes: bytes + verdict.freedBytes,
       };
       attempt.work += verdict.work;
-      attempt.allowsEarlyAnswer &&= verdict.allowsEarlyAnswer || from === this.#context.partition;
+      attempt.allowsEarlyAnswer &&= verdict.allowsEarlyAnswer === true;
       attempt.net.tuples += verdict.addedTuples - verdict.freedTuples;
       attempt.net.bytes += verdict.addedBytes - verdict.freedBytes;
       attempt.missing.push(...verdict.missing);

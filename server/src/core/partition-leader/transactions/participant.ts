@@ -163,9 +163,14 @@ export class Participant {
     return true;
   }
 
-  /** T14: whether no later event can pass those of the intent. */
+  /**
+   * T14: whether no later call can pass the intent. It then holds back the takes that wait, too. So a take that waits
+   * for another intent, or may need to after its search, must get its turn first.
+   */
   #allowsEarlyAnswer({ templateCount }: Preparing, intent: Intent): boolean {
-    const { state } = this.#context;
+    const { state, locks, searches } = this.#context;
+    const others = state.intents.inSpace(intent.space).filter((each) => each !== intent);
+    if (searches.count > 0 || others.some((each) => locks.holdsUpWaiters(each))) return false;
     return (
       intent.templates.length === templateCount || eventOrderLock(state, intent) === 'needless'
     );
@@ -215,7 +220,7 @@ export class Participant {
    * leader knows whether their matches changed earlier, so it validates the reads again.
    */
   #confirm(request: Preparing): void {
-    const { state, openReads } = this.#context;
+    const { state, openReads, partition, earlyIntents } = this.#context;
     const intent = state.intents.get(request.message.attempt);
     const hasTemplates = intent !== undefined && intent.templates.length > 0;
     const handed = hasTemplates ? this.#handedMatch(intent) : undefined;
@@ -226,7 +231,9 @@ export class Participant {
       const { message, missing, work } = request;
       const ids = message.isBatch && intent && flatMap(intent.effects, ({ tuple }) => tuple ?? []);
       const batch = ids ? { ids } : undefined;
-      const allowsEarlyAnswer = intent && this.#allowsEarlyAnswer(request, intent);
+      const isOwn = message.attempt.home === partition;
+      const allowsEarlyAnswer = intent && (isOwn || this.#allowsEarlyAnswer(request, intent));
+      if (allowsEarlyAnswer && !isOwn) earlyIntents.add(intent);
       const growth = this.#growthOf(intent);
       this.#vote(request, { kind: 'prepared', missing, batch, work, allowsEarlyAnswer, ...growth });
     }

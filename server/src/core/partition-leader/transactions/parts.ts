@@ -172,7 +172,7 @@ export class Parts {
     command: Command,
     done: (outcome: Outcome) => void,
   ): void {
-    const { locks, parked, openReads, state, amounts, intentArrivals } = this.#context;
+    const { locks, parked, openReads, state, amounts, intentSerials } = this.#context;
     const slots = flatMap(footprint.effects, ({ contents }) => contents?.slot ?? []);
     const prepared = command.kind === 'prepare' ? part.locked : [];
     const inFlight = amountsOf(part.changes, reserved);
@@ -188,11 +188,7 @@ export class Parts {
       if (prepared.length > 0) parked.unpark(command);
       openReads.pin(reads, -1);
       const intent = command.kind === 'prepare' ? state.intents.get(command.attempt) : undefined;
-      if (intent !== undefined)
-        intentArrivals.set(intent, {
-          serial: this.#context.nextSerial(),
-          revision: state.revision,
-        });
+      if (intent !== undefined) intentSerials.set(intent, this.#context.nextSerial());
       if (place !== undefined && intent !== undefined) {
         this.#places.set(intent, place);
         this.#waiters.prepared(part.space, place, footprint.effects);

@@ -58,7 +58,6 @@ import { namesStrictTag, withoutBounds } from '../waiters/needs.ts';
 import { fingerprintOf } from '../waiters/waiter-searches.ts';
 import type { Visitor, WaitingTransactions } from '../waiters/waiting-transactions.ts';
 import { KeptRuns } from './kept-runs.ts';
-import { KeptSearches } from './kept-searches.ts';
 import { type OwnChanges, Run } from './run.ts';
 import type { Subject } from './subjects.ts';
 
@@ -113,22 +112,12 @@ export class TransactionReads {
   readonly #context: LeaderContext;
   /** By router and call. */
   readonly #pending = new Map<string, PendingRead>();
-  readonly #kept: KeptSearches;
   readonly #waiters: WaitingTransactions;
 
   constructor(context: LeaderContext, waiters: WaitingTransactions) {
     this.#context = context;
     this.#waiters = waiters;
-    this.#kept = new KeptSearches(context);
     this.runs = new KeptRuns(context);
-  }
-
-  get needsTicks(): boolean {
-    return this.#kept.count > 0;
-  }
-
-  tick(): void {
-    this.#kept.tick();
   }
 
   receive(from: RouterId, message: Read | Count | Get, transaction: Reading): void {
@@ -401,13 +390,13 @@ export class TransactionReads {
 
   /** Searches the tuples that the transaction has not changed. */
   #search(call: PendingRead, view: View, query: SearchQuery, done: (search: Search) => void): void {
-    const { limits, state } = this.#context;
+    const { limits, state, keptSearches } = this.#context;
     const filter = (row: Row): boolean =>
       view.plan.draftOf(row)?.tuple !== state.tuples.idOf(row) && (query.filter?.(row) ?? true);
     const { procedure } = call.transaction;
     const key =
       procedure === undefined ? undefined : `${call.message.kind} ${callKey(call.from, procedure)}`;
-    const kept = key === undefined ? undefined : this.#kept.get(key);
+    const kept = key === undefined ? undefined : keptSearches.get(key);
     const search = kept ?? this.#context.searchFor(merge(query, { filter }));
     const sliceBytes = limits.searchSliceRows * rowBytes;
     if (kept ? kept.resume(sliceBytes) : search.begin(sliceBytes)) {
@@ -415,13 +404,13 @@ export class TransactionReads {
       return;
     }
     if (key !== undefined) {
-      this.#kept.drop(key);
+      keptSearches.drop(key);
       kept?.restart();
       this.#reserveNothing(call);
     }
     this.#continue(call, view, search, () => {
       done(search);
-      if (key !== undefined) this.#kept.add(key, search);
+      if (key !== undefined) keptSearches.add(key, search);
     });
   }
 

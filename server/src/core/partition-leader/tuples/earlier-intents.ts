@@ -4,7 +4,6 @@
  */
 
 import type { Template } from '@tuplet/proto';
-import { flatMap } from '../../../base/collections.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { Effect, Intent } from '../../../schema/gen/log.ts';
@@ -15,46 +14,41 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { mayOverlap } from '../search/conditions.ts';
 import { WaitingTake } from './waiter.ts';
 
-/** An intent that can add, free or hold back the matches of a take. */
+/** An intent that a take must wait for, unless it needs only older tuples. */
 export interface EarlierIntent {
   readonly intent: Intent;
   /** The take can get the tuples with lower ids at once. */
   readonly fromId: number;
-  /**
-   * It can also get those that have not changed since this revision, because it could have got them before the intent
-   * came. So steady commits cannot starve a take. 0 if the intent came before the take.
-   */
-  readonly revision: number;
+  /** Whether any such intent was there when the take arrived. Only then can the take miss one of its matches. */
+  readonly precedesTake: boolean;
 }
 
-const none: readonly EarlierIntent[] = [];
-
-/** The intents that a take may have to wait for. `arrival` is the serial of the take. */
-export function earlierIntents(
+/**
+ * The intent that holds the most tuples back from a take. `arrival` is the serial of the take. An intent that came
+ * later, and is not answered early, counts only for the tuples that are newer than those it adds. So steady commits
+ * cannot starve a take.
+ */
+export function earlierIntent(
   context: LeaderContext,
   query: Query,
   arrival: number,
-): readonly EarlierIntent[] {
-  const { state, intentArrivals } = context;
-  if (state.intents.count === 0) return none;
-  const matcher = new IntentMatcher(context, query);
-  return flatMap(state.intents.inSpace(query.space), (intent) => {
-    const fromId = matcher.firstOf(intent);
-    if (fromId === undefined) return none;
-    const { serial = 0, revision = 0 } = intentArrivals.get(intent) ?? {};
-    return { intent, fromId, revision: serial < arrival ? 0 : revision };
-  });
-}
-
-/** One of these intents that must end before the take can get the tuple, if any. */
-export function intentBefore(
-  { state: { tuples } }: LeaderContext,
-  intents: readonly EarlierIntent[],
-  tuple: TupleId,
-): Intent | undefined {
-  if (intents.length === 0) return undefined;
-  const revision = tuples.rows.revision(tuples.rowOf(tuple));
-  return intents.find((each) => tuple >= each.fromId && revision > each.revision)?.intent;
+): EarlierIntent | undefined {
+  const { state, intentSerials, earlyIntents } = context;
+  if (state.intents.count === 0) return undefined;
+  const concern = new IntentMatcher(context, query);
+  let first: { intent: Intent; fromId: number } | undefined;
+  let precedesTake = false;
+  for (const intent of state.intents.inSpace(query.space)) {
+    const isEarlier = (intentSerials.get(intent) ?? 0) < arrival;
+    const fromId =
+      isEarlier || earlyIntents.has(intent)
+        ? concern.firstOf(intent)
+        : concern.firstAddedBy(intent);
+    if (fromId === undefined) continue;
+    precedesTake ||= isEarlier;
+    if (first === undefined || fromId < first.fromId) first = { intent, fromId };
+  }
+  return first && { intent: first.intent, fromId: first.fromId, precedesTake };
 }
 
 /** Whether a waiting take matches a tuple that the intent adds or changes. */
@@ -97,6 +91,19 @@ class IntentMatcher {
     this.#matcher = new LockMatcher(context.state.tuples);
     this.#queues = context.queues.plan(space, template)?.queues ?? [];
     this.#isByAge = this.#queues.length === 0 && !order && !template.ranked;
+  }
+
+  /** The id of the oldest one that it adds. By age, that includes a tuple that it changes into a match. */
+  firstAddedBy({ effects }: Intent): TupleId | undefined {
+    const { tuples } = this.#context.state;
+    let first: TupleId | undefined;
+    for (const effect of effects) {
+      const { kind, tuple } = effect;
+      if (tuple === undefined || tuple > (first ?? tuple) || !this.#matters(effect)) continue;
+      const isMatch = (): boolean => this.#matcher.matchesRow(this.#templates, tuples.rowOf(tuple));
+      if (kind === 'insert' || (this.#isByAge && !isMatch())) first = tuple;
+    }
+    return first;
   }
 
   /** The id of the oldest one that it adds, changes or locks. 0 if any tuple can come after one of them. */

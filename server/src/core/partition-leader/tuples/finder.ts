@@ -13,7 +13,7 @@ import { QueueWalk } from '../search/queues/queue-walk.ts';
 import { type Known, listed, type RowFilter, Walk } from '../search/walk.ts';
 import { type Verdict, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
 import type { IsAhead } from '../wait-queue/reservations.ts';
-import { earlierIntents, intentBefore } from './earlier-intents.ts';
+import { earlierIntent } from './earlier-intents.ts';
 
 /** `newest` looks at so many tuples, because no index helps it. About as many as a worker can claim. */
 const newestRowsMax = 4_096;
@@ -82,9 +82,9 @@ export function judgeForTake(
   if (lane !== undefined && lane.lacking > 0 && lane.needsSeveral) return 'lacks';
   if (!isUnlocked(context, row, isAhead, context.ports.timestampMs())) return 'busy';
   const tuple = state.tuples.idOf(row);
-  const intent = intentBefore(context, earlierIntents(context, waiter.query, waiter.serial), tuple);
-  if (intent === undefined) return 'fits';
-  context.locks.releaseAfter(intent, tuple);
+  const earlier = earlierIntent(context, waiter.query, waiter.serial);
+  if (earlier === undefined || tuple < earlier.fromId) return 'fits';
+  context.locks.releaseAfter(earlier.intent, tuple);
   return 'busy';
 }
 
@@ -174,18 +174,15 @@ export class Finder {
    */
   free(query: Query, filter?: RowFilter): Found | undefined {
     const found = this.#ranked(query, filter);
-    if (found === undefined) return found;
-    const earlier = earlierIntents(this.#context, query, this.#taker.arrival ?? 0);
-    for (const [count, tuple] of earlier.length > 0 ? found.tuples.entries() : []) {
-      const intent = intentBefore(this.#context, earlier, tuple);
-      if (intent === undefined) continue;
-      for (const held of found.tuples.slice(count)) this.#context.locks.releaseAfter(intent, held);
-      const tuples = found.tuples.slice(0, count);
-      return { tuples, isEnough: count >= query.min, hidden: 0, isPending: true };
-    }
-    // Only an intent that came before the take can have a match that the take must not miss.
-    const mayHaveMore = !found.isFull && earlier.some(({ revision }) => revision === 0);
-    return mayHaveMore ? merge(found, { isPending: true }) : found;
+    const earlier = found && earlierIntent(this.#context, query, this.#taker.arrival ?? 0);
+    if (found === undefined || earlier === undefined) return found;
+    const count = found.tuples.findIndex((tuple) => tuple >= earlier.fromId);
+    if (count < 0)
+      return earlier.precedesTake && !found.isFull ? merge(found, { isPending: true }) : found;
+    for (const tuple of found.tuples.slice(count))
+      this.#context.locks.releaseAfter(earlier.intent, tuple);
+    const tuples = found.tuples.slice(0, count);
+    return { tuples, isEnough: count >= query.min, hidden: 0, isPending: true };
   }
 
   #ranked(query: Query, filter: RowFilter | undefined): Found | undefined {

@@ -1,6 +1,7 @@
 import { FieldOffsets, hash32, matching, type Run, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
-import type { CallId, RouterId, TupleId } from '../../../base/ids.ts';
+import { merge } from '../../../base/collections.ts';
+import { type CallId, callKey, type RouterId, type TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Answer, Count, Get, Query, Read } from '../../../schema/gen/coordination.ts';
 import type { Intent, StoredRejection } from '../../../schema/gen/log.ts';
@@ -17,10 +18,10 @@ import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { countAnswerRow, lookupBytes, rowBytes, work } from '../search/comparison-budget.ts';
 import { everything } from '../search/conditions.ts';
-import type { Search } from '../search/search.ts';
+import type { Search, SearchQuery } from '../search/search.ts';
 import type { SearchCaller } from '../search/searches.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
-import { IntentWait } from './intent-wait.ts';
+import { type IntentWait, IntentWaits } from './intent-waits.ts';
 import { accepts, SkippedTuples } from './skipped-tuples.ts';
 import { WaitingCall } from './waiter.ts';
 
@@ -75,6 +76,7 @@ export class Reads implements RowObserver {
    */
   readonly #awake = new Set<WaitingRead>();
   readonly #skipped: SkippedTuples<WaitingRead>;
+  readonly #intentWaits: IntentWaits;
   /** The states that reads have waited for since none waited. Most wait for ready tuples, and not for each claim. */
   readonly #states = new Set<TupleState>();
   readonly #offsets = new FieldOffsets();
@@ -86,6 +88,7 @@ export class Reads implements RowObserver {
 
   constructor(context: LeaderContext) {
     this.#context = context;
+    this.#intentWaits = new IntentWaits(context);
     this.#waiting = new WaitingIndex((read) => {
       this.#awake.add(read);
       if (read.wantsAnyMatch) this.#skipped.add(read);
@@ -124,6 +127,7 @@ export class Reads implements RowObserver {
   /** Ends a read or a count without an answer. */
   cancel(router: RouterId, call: CallId): void {
     const waiting = this.#calls.get(router)?.get(call);
+    this.#intentWaits.cancel(router, call);
     if (waiting === undefined) this.#context.searches.dropCall({ router, call });
     else this.#remove(waiting);
   }
@@ -207,27 +211,17 @@ export class Reads implements RowObserver {
     }
   }
 
-  /** T4: counts at an instant when no intent can change the matches. */
-  tally(from: RouterId, message: Count, earlier?: IntentWait): void {
-    const { space, template } = message;
-    if (this.#context.state.intents.changersOf(space, template).length === 0) {
-      this.#tally(from, message);
-      return;
-    }
-    const wait =
-      earlier ?? new IntentWait(this.#context, { space, template: template ?? everything });
-    const again = (): void => this.tally(from, message, wait);
-    this.#park(from, message, again, (resume, giveUp) => wait.wait(resume, giveUp));
-  }
-
-  #tally(from: RouterId, message: Count): void {
+  /** T4: counts at an instant when no intent can change the matches. `wait` is set once it has waited. */
+  tally(from: RouterId, message: Count, wait?: IntentWait): void {
+    if (this.#awaitsIntentsOfCount(from, message, wait)) return;
     const { call, space, template, states, failed, summed, order, explains = false } = message;
     const known = knownCount(this.#context.state, message);
     if (known !== undefined) {
       this.#confirmed(from, call, { kind: 'counted', count: known });
       return;
     }
-    const search = this.#context.searchFor({
+    const caller = { router: from, call };
+    const query = {
       space,
       template: present(template, 'a count without a template must be known'),
       order,
@@ -235,8 +229,9 @@ export class Reads implements RowObserver {
       states,
       failed,
       max: Number.POSITIVE_INFINITY,
-    });
-    const say = (): void => {
+    };
+    const say = (search: Search): void => {
+      if (this.#awaitsIntentsOfCount(from, message, wait)) return;
       const { count, plan } = search;
       const sum = summed && search.sum();
       this.#confirmed(from, call, {
@@ -246,27 +241,56 @@ export class Reads implements RowObserver {
         ...(sum && { sum }),
       });
     };
-    if (search.begin(this.#sliceBytes)) {
-      say();
-      return;
-    }
+    const search = this.#beginSearch(caller, query, say);
+    if (search === undefined) return;
     const rejection = rejectionOfMemory(this.#context, space, 'requests');
-    if (rejection === undefined) this.#continue({ router: from, call }, search, say);
+    if (rejection === undefined) this.#continueSearch(caller, search, say);
     else this.#context.answer(from, call, rejection);
   }
 
-  /** Runs a search over several turns. T4: it ends when no intent can change its result, and need not begin again. */
-  #continue(caller: SearchCaller, search: Search, done: () => void): void {
-    const { state, searches } = this.#context;
-    const wait = new IntentWait(this.#context, search);
-    const finish = (): void => {
-      if (state.intents.changersOf(search.space, search.template).length === 0) done();
-      else {
-        const catchUp = searches.pause(caller, search, finish);
-        wait.wait(() => catchUp(this.#sliceBytes));
-      }
-    };
-    searches.add(caller, search, finish);
+  #awaitsIntentsOfCount(router: RouterId, message: Count, earlier?: IntentWait): boolean {
+    const { call, space, template } = message;
+    if (this.#context.state.intents.changersOf(space, template).length === 0) return false;
+    const wait = earlier ?? { caller: { router, call }, space, template: template ?? everything };
+    const again = (): void => this.tally(router, message, wait);
+    this.#park(router, message, again, (resume, giveUp) =>
+      this.#intentWaits.wait(wait, resume, giveUp),
+    );
+    return true;
+  }
+
+  /** Calls `done` if the search ends in this turn. Otherwise returns it, for `#continueSearch`. */
+  #beginSearch(
+    caller: SearchCaller,
+    query: SearchQuery,
+    done: (search: Search) => void,
+  ): Search | undefined {
+    const { keptSearches } = this.#context;
+    const key = keptSearches.count > 0 ? callKey(caller.router, caller.call) : '';
+    const kept = keptSearches.get(key);
+    keptSearches.drop(key);
+    const search = kept ?? this.#context.searchFor(query);
+    if (!(kept ? kept.resume(this.#sliceBytes) : search.begin(this.#sliceBytes))) {
+      kept?.restart();
+      return search;
+    }
+    if (kept !== undefined) this.#keepIfLocked(caller, kept);
+    done(search);
+    return undefined;
+  }
+
+  #continueSearch(caller: SearchCaller, search: Search, done: (search: Search) => void): void {
+    this.#context.searches.add(caller, search, () => {
+      this.#keepIfLocked(caller, search);
+      done(search);
+    });
+  }
+
+  /** A long search that began again after each wait would always meet new intents. */
+  #keepIfLocked({ router, call }: SearchCaller, search: Search): void {
+    const { state, keptSearches } = this.#context;
+    if (state.intents.changersOf(search.space, search.template).length > 0)
+      keptSearches.add(callKey(router, call), search);
   }
 
   /** Wakes all matching reads. */
@@ -333,18 +357,14 @@ export class Reads implements RowObserver {
   /** Searches for the oldest matches. If that needs more than one turn, the read waits. */
   #poll(waiting: WaitingRead): void {
     const { states, query } = waiting;
-    const search = this.#context.searchFor({ ...query, states });
-    const decide = (): void => this.#decide(waiting, this.#found(query.max, search.rows()));
-    if (search.begin(this.#sliceBytes)) decide();
-    else if (this.#wait(waiting)) {
-      waiting.search = search;
-      const done = (): void => {
-        waiting.search = undefined;
-        decide();
-      };
-      if (waiting.isLaterPage) this.#context.searches.add(waiting, search, done);
-      else this.#continue(waiting, search, done);
-    }
+    const decide = (search: Search): void => {
+      waiting.search = undefined;
+      this.#decide(waiting, this.#found(query.max, search.rows()));
+    };
+    const search = this.#beginSearch(waiting, merge(query, { states }), decide);
+    if (search === undefined || !this.#wait(waiting)) return;
+    waiting.search = search;
+    this.#continueSearch(waiting, search, decide);
   }
 
   /** Answers, or waits for more matches. */
@@ -380,11 +400,12 @@ export class Reads implements RowObserver {
     const { query, isLaterPage } = waiting;
     if (waiting.isLocked) return true;
     if (isLaterPage && waiting.intentWait !== undefined) return false;
-    const intents = this.#context.state.intents.changersOf(query.space, query.template);
+    const { space, template } = query;
+    const intents = this.#context.state.intents.changersOf(space, template);
     if (intents.length === 0 || !this.#wait(waiting)) return intents.length > 0;
     waiting.isLocked = true;
-    waiting.intentWait ??= new IntentWait(this.#context, query);
-    waiting.intentWait.wait(() => {
+    waiting.intentWait ??= { caller: waiting, space, template };
+    this.#intentWaits.wait(waiting.intentWait, () => {
       waiting.isLocked = false;
       // At once, because the next entry can be another intent.
       this.#wake(waiting);
@@ -396,6 +417,7 @@ export class Reads implements RowObserver {
   dropRouter(router: RouterId): void {
     for (const waiting of [...(this.#calls.get(router)?.values() ?? [])]) this.#remove(waiting);
     this.#context.searches.dropRouter(router);
+    this.#intentWaits.dropRouter(router);
   }
 
   /** Adds a read to those that wait. Returns false if it was rejected for lack of memory. */
@@ -422,6 +444,7 @@ export class Reads implements RowObserver {
     if (waiting.search !== undefined) this.#context.searches.drop(waiting.search);
     this.#waiting.remove(waiting);
     this.#skipped.remove(waiting);
+    this.#intentWaits.cancel(waiting.router, waiting.call);
     this.#context.charges.release(waiting);
     if (this.#waiting.count === 0) this.#context.state.tuples.observers.delete(this);
     const calls = this.#calls.get(waiting.router);

@@ -43,7 +43,7 @@ import { rowBytes } from '../search/comparison-budget.ts';
 import { isBefore } from '../search/ranked-list.ts';
 import type { Service, Verdict, Waiter } from '../wait-queue/lane.ts';
 import { type IsAhead, noScope } from '../wait-queue/reservations.ts';
-import { earlierIntents } from './earlier-intents.ts';
+import { earlierIntent } from './earlier-intents.ts';
 import { endingJobs, isMisfit } from './ending-jobs.ts';
 import { Finder, type Found, judgeForTake } from './finder.ts';
 import { LaterStages } from './pipeline-stages.ts';
@@ -346,8 +346,8 @@ export class Takes implements Service<WaitingTake> {
     const { order, template } = waiter.query;
     if (!isAlone && (order || template.ranked || queues.plan(space, template))) return undefined;
     // It may also match an older tuple in flight, and must get the oldest match.
-    if (this.#writes[slot] !== 0) return undefined;
-    if (earlierIntents(this.#context, waiter.query, waiter.serial).length > 0) return undefined;
+    if (this.#writes[slot] !== 0 || earlierIntent(this.#context, waiter.query, waiter.serial))
+      return undefined;
     this.#enter(waiter, 'logged');
     return waiter;
   }

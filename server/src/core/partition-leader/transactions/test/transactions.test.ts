@@ -268,6 +268,31 @@ for (const [name, listing] of Object.entries(listings))
     });
   }
 
+for (const [name, listing] of Object.entries(listings))
+  test(`T4: a ${name} that is cancelled delays no writer [3.13]`, (t) => {
+    const there = withMails(1);
+    const first = mailFrom(1, there);
+    there.receive(1, listing);
+    mailFrom(3, there);
+    send(first, there);
+    there.receive(1, { kind: 'cancel-read', call: listing.call });
+    t.is(put(there, newTuple('mail', 0, [1])).length, 1);
+  });
+
+test('T14: overlapping commits do not starve a take of the newest tuple [3.27]', (t) => {
+  const there = withMails(1);
+  const order = { field: present(fieldPaths[1], 'a key is a field'), isDescending: true };
+  const newest = { query: query(urgentMails, { order }) };
+  there.receive(1, take(there, operation(withSession(there), 1), urgentMails, newest));
+  let home = mailFrom(3, there);
+  while (there.take('result').length === 0 && home.partition < 20) {
+    const next = mailFrom(home.partition + 1, there);
+    send(home, there);
+    home = next;
+  }
+  t.true(home.partition < 10);
+});
+
 test('T4: a long count does not see a write without a commit that came during its search [4.2]', (t) => {
   const there = withMails(1_000);
   there.receive(1, listings.count);

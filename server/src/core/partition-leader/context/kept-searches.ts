@@ -1,10 +1,10 @@
 /**
- * Keeps the long searches of a router's own transactions up to date (protocol T8). After a conflict, the next attempt
- * then needs no time to search, so writers wait for it only briefly.
+ * Keeps long searches up to date while their calls wait for an intent (protocol T4), or for the next attempt of the
+ * router (T8). The call then needs no time to search again, so writers wait for it only briefly.
  */
-import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-budget.ts';
 import type { Search } from '../search/search.ts';
+import type { LeaderContext } from './leader-context.ts';
 
 /** Each search learns of every change, and needs some memory for each tuple of the partition. */
 const searchesMax = 8;
@@ -13,7 +13,7 @@ const keptMsMax = 10_000;
 
 export class KeptSearches {
   readonly #context: LeaderContext;
-  /** By router and procedure, the oldest first. */
+  /** By router and call, the oldest first. */
   readonly #all = new Map<string, { readonly search: Search; readonly endMs: number }>();
 
   constructor(context: LeaderContext) {
