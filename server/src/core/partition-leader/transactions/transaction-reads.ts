@@ -36,7 +36,13 @@ import { comparePositions, noKey, sortKey } from '../../partition/store/order.ts
 import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Draft, exists } from '../../partition/transactions/plan.ts';
 import { firstWrittenAtMs } from '../../partition/tuples/write.ts';
-import { answerTooLarge, lockedTooLong, rejectionOfMemory } from '../context/admission.ts';
+import {
+  answerTooLarge,
+  isDropped,
+  lockedTooLong,
+  rejectionOfMemory,
+  spaceDropped,
+} from '../context/admission.ts';
 import { awaitIntents, queuesOfSpace } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
@@ -778,6 +784,10 @@ export class TransactionReads {
     const { openReads } = this.#context;
     const { space, from, message, reservation } = call;
     const { conflicts, takes, readOnlyUser } = call.transaction;
+    if (isDropped(this.#context, space)) {
+      this.#fail(call, spaceDropped);
+      return;
+    }
     // With this answer, the function could see a state that never existed.
     if (run.hasConflict) {
       this.#fail(call, describeRejection(rejected('conflict')));

@@ -84,17 +84,25 @@ class IntentMatcher {
   /** Any job of these can hold a match back, or come before it. */
   readonly #queues: readonly unknown[];
   readonly #isByAge: boolean;
+  /** Whether a new tuple can come before older ones. */
+  readonly #prefersNew: boolean;
 
   constructor(context: LeaderContext, { space, template, order }: Query) {
     this.#context = context;
     this.#templates = [template];
     this.#matcher = new LockMatcher(context.state.tuples);
-    this.#queues = context.queues.plan(space, template)?.queues ?? [];
-    this.#isByAge = this.#queues.length === 0 && !order && !template.ranked;
+    const queues = context.queues.plan(space, template)?.queues ?? [];
+    this.#queues = queues;
+    this.#prefersNew =
+      Boolean(order ?? template.ranked) ||
+      queues.some(({ definition }) => definition.isFair || definition.priority !== undefined);
+    this.#isByAge = queues.length === 0 && !this.#prefersNew;
   }
 
   /** The id of the oldest one that it adds. By age, that includes a tuple that it changes into a match. */
   firstAddedBy({ effects }: Intent): TupleId | undefined {
+    // The best tuple could always be newer than some intent.
+    if (this.#prefersNew) return undefined;
     const { tuples } = this.#context.state;
     let first: TupleId | undefined;
     for (const effect of effects) {

@@ -23,10 +23,14 @@ export interface IntentWait {
   age?: number;
 }
 
+export type WaitEnd = 'unlocked' | 'timed-out' | 'cancelled';
+
 /** A wait that has begun. */
 interface OpenWait {
-  readonly router: RouterId;
+  readonly serial: number;
+  readonly read: IntentWait;
   readonly reservation: Reservation | undefined;
+  readonly done: (end: WaitEnd) => void;
 }
 
 export class IntentWaits {
@@ -40,47 +44,52 @@ export class IntentWaits {
 
   /**
    * Waits for the intents that exist now. The caller must then look for new ones. From its second wait on, a read
-   * reserves its matches, so that steady commits cannot starve it. With `giveUp`, the wait has a time limit, and
-   * `cancel` leads to that function.
+   * reserves its matches, so that steady commits cannot starve it.
    */
-  wait(read: IntentWait, resume: () => void, giveUp?: () => void): void {
-    const context = this.#context;
-    const { state, reservations, nowMs } = context;
+  wait(read: IntentWait, done: (end: WaitEnd) => void): void {
+    const { reservations, nowMs } = this.#context;
     const { caller, space, template, age } = read;
     const key = callKey(caller.router, caller.call);
-    read.age ??= ageOfNow(context);
-    this.#end(key);
+    read.age ??= ageOfNow(this.#context);
+    // A router can resend a call.
+    this.#end(key, 'cancelled');
     const scope = merge(noScope, { templates: [template] });
     const endMs = nowMs + reservationMsMax;
     const reservation =
       age === undefined ? undefined : reservations.add({ space, age, scope, endMs });
-    const open = { router: caller.router, reservation };
-    this.#open.set(key, open);
-    const after = (next: () => void) => (): void => {
-      const isWanted = this.#open.get(key) === open;
-      if (isWanted) this.#end(key);
-      (isWanted ? next : giveUp)?.();
+    const serial = this.#context.nextSerial();
+    this.#open.set(key, { serial, read, reservation, done });
+    if (reservation === undefined) this.#park(key, serial);
+    else this.#context.afterEntriesInFlight(() => this.#park(key, serial));
+  }
+
+  /** The parked functions know only the key, so that a cancelled read frees its memory at once. */
+  #park(key: string, serial: number): void {
+    const open = this.#open.get(key);
+    if (open?.serial !== serial) return;
+    const { read, reservation } = open;
+    const intents = this.#context.state.intents.changersOf(read.space, read.template);
+    const ending = (end: WaitEnd) => (): void => {
+      if (this.#open.get(key)?.serial === serial) this.#end(key, end);
     };
-    const wait = (): void => {
-      const intents = state.intents.changersOf(space, template);
-      const rank = age ?? Number.POSITIVE_INFINITY;
-      awaitIntents(context, intents, rank, after(resume), giveUp && after(giveUp));
-    };
-    if (reservation === undefined) wait();
-    else context.afterEntriesInFlight(wait);
+    const age = reservation?.age ?? Number.POSITIVE_INFINITY;
+    awaitIntents(this.#context, intents, age, ending('unlocked'), ending('timed-out'));
   }
 
   cancel(router: RouterId, call: CallId): void {
-    if (this.#open.size > 0) this.#end(callKey(router, call));
+    if (this.#open.size > 0) this.#end(callKey(router, call), 'cancelled');
   }
 
   dropRouter(router: RouterId): void {
-    for (const [key, open] of this.#open) if (open.router === router) this.#end(key);
+    for (const [key, { read }] of this.#open)
+      if (read.caller.router === router) this.#end(key, 'cancelled');
   }
 
-  #end(key: string): void {
-    const { reservation } = this.#open.get(key) ?? {};
-    if (reservation !== undefined) this.#context.reservations.end(reservation);
+  #end(key: string, end: WaitEnd): void {
+    const open = this.#open.get(key);
+    if (open === undefined) return;
     this.#open.delete(key);
+    if (open.reservation !== undefined) this.#context.reservations.end(open.reservation);
+    open.done(end);
   }
 }

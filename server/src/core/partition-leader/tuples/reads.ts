@@ -1,19 +1,31 @@
 import { FieldOffsets, hash32, matching, type Run, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { merge } from '../../../base/collections.ts';
-import { type CallId, callKey, type RouterId, type TupleId } from '../../../base/ids.ts';
+import {
+  type CallId,
+  callKey,
+  type RouterId,
+  type SpaceId,
+  type TupleId,
+} from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Answer, Count, Get, Query, Read } from '../../../schema/gen/coordination.ts';
 import type { Intent, StoredRejection } from '../../../schema/gen/log.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
-import { describeRejection, type RequestRejection, rejected } from '../../../schema/rejections.ts';
+import { describeRejection, rejected } from '../../../schema/rejections.ts';
 import { keyWork } from '../../partition/entry-work.ts';
 import { encodeKey, type UniqueKey } from '../../partition/grid/key-checks.ts';
 import { contentBytes, described, rowContentBytes } from '../../partition/jobs/described.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
-import { answerTooLarge, lockedTooLong, rejectionOfMemory } from '../context/admission.ts';
+import {
+  answerTooLarge,
+  isDropped,
+  lockedTooLong,
+  rejectionOfMemory,
+  spaceDropped,
+} from '../context/admission.ts';
 import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { countAnswerRow, lookupBytes, rowBytes, work } from '../search/comparison-budget.ts';
@@ -21,7 +33,7 @@ import { everything } from '../search/conditions.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import type { SearchCaller } from '../search/searches.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
-import { type IntentWait, IntentWaits } from './intent-waits.ts';
+import { type IntentWait, IntentWaits, type WaitEnd } from './intent-waits.ts';
 import { accepts, SkippedTuples } from './skipped-tuples.ts';
 import { WaitingCall } from './waiter.ts';
 
@@ -143,39 +155,44 @@ export class Reads implements RowObserver {
       (query.failed !== true || rows.failures(row) > 0) &&
       state.tuples.matches(row, query.template);
     const tuples = isFound ? [this.#described(row)] : undefined;
-    this.#confirmed(from, call, tuples ? { kind: 'found', tuples } : { kind: 'nothing' });
+    this.#confirmed(
+      from,
+      call,
+      query.space,
+      tuples ? { kind: 'found', tuples } : { kind: 'nothing' },
+    );
   }
 
   /** T4: a single tuple cannot change while an intent locks it, so its read can ignore the intents that come later. */
   #afterIntents(
     from: RouterId,
-    message: Read | Count | Get,
+    message: Read | Get,
     intents: readonly Intent[],
     run: () => void,
   ): void {
-    this.#park(from, message, run, (resume, giveUp) =>
-      awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, resume, giveUp),
-    );
+    const done = this.#keep(from, message, run);
+    if (done === undefined) return;
+    const [resume, giveUp] = [() => done('unlocked'), () => done('timed-out')];
+    awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, resume, giveUp);
   }
 
-  /** Counts the memory of a call while `wait` lasts, and then runs it. */
-  #park(
+  /** Counts the memory of a call that must wait, and returns what ends the wait. Rejects the call if there is no room. */
+  #keep(
     from: RouterId,
     message: Read | Count | Get,
     run: () => void,
-    wait: (resume: () => void, giveUp: () => void) => void,
-  ): void {
+  ): ((end: WaitEnd) => void) | undefined {
     const context = this.#context;
-    const fail = (rejection: RequestRejection): void =>
-      context.answer(from, message.call, { ...rejection, kind: 'rejected' });
-    const after = (next: () => void) => (): void => {
-      context.release(message);
-      next();
-    };
-    const giveUp = after(() => fail(lockedTooLong));
     const noRoom = context.keep(message, false);
-    if (noRoom === undefined) wait(after(run), giveUp);
-    else fail(noRoom);
+    if (noRoom !== undefined) {
+      context.answer(from, message.call, merge(noRoom, { kind: 'rejected' }));
+      return undefined;
+    }
+    return (end) => {
+      context.release(message);
+      if (end === 'unlocked') run();
+      else if (end === 'timed-out') context.answer(from, message.call, lockedTooLong);
+    };
   }
 
   /** Reads by unique keys, all at one instant. If intents keep preventing that, the router needs a transaction. */
@@ -184,7 +201,7 @@ export class Reads implements RowObserver {
     const { state } = this.#context;
     const found = lookUp(this.#context, message);
     if ('cause' in found) {
-      this.#confirmed(from, call, { kind: 'rejected', ...describeRejection(found) });
+      this.#confirmed(from, call, space, { kind: 'rejected', ...describeRejection(found) });
       return;
     }
     const rows: Row[] = [];
@@ -207,7 +224,12 @@ export class Reads implements RowObserver {
       });
     else {
       const { tuples, isTooLarge } = this.#found(keys.length, rows);
-      this.#confirmed(from, call, isTooLarge ? answerTooLarge : { kind: 'found', tuples, missing });
+      this.#confirmed(
+        from,
+        call,
+        space,
+        isTooLarge ? answerTooLarge : { kind: 'found', tuples, missing },
+      );
     }
   }
 
@@ -217,7 +239,7 @@ export class Reads implements RowObserver {
     const { call, space, template, states, failed, summed, order, explains = false } = message;
     const known = knownCount(this.#context.state, message);
     if (known !== undefined) {
-      this.#confirmed(from, call, { kind: 'counted', count: known });
+      this.#confirmed(from, call, space, { kind: 'counted', count: known });
       return;
     }
     const caller = { router: from, call };
@@ -234,7 +256,7 @@ export class Reads implements RowObserver {
       if (this.#awaitsIntentsOfCount(from, message, wait)) return;
       const { count, plan } = search;
       const sum = summed && search.sum();
-      this.#confirmed(from, call, {
+      this.#confirmed(from, call, space, {
         kind: 'counted',
         count,
         ...(explains && { plan }),
@@ -252,10 +274,8 @@ export class Reads implements RowObserver {
     const { call, space, template } = message;
     if (this.#context.state.intents.changersOf(space, template).length === 0) return false;
     const wait = earlier ?? { caller: { router, call }, space, template: template ?? everything };
-    const again = (): void => this.tally(router, message, wait);
-    this.#park(router, message, again, (resume, giveUp) =>
-      this.#intentWaits.wait(wait, resume, giveUp),
-    );
+    const done = this.#keep(router, message, () => this.tally(router, message, wait));
+    if (done !== undefined) this.#intentWaits.wait(wait, done);
     return true;
   }
 
@@ -391,8 +411,9 @@ export class Reads implements RowObserver {
     }
     this.#remove(waiting);
     for (const tuple of tuples) this.#answeredBytes += contentBytes(tuple);
-    if (isTooLarge) this.#confirmed(router, call, { kind: 'found', tuples, isCut: true });
-    else this.#confirmed(router, call, isEnough ? { kind: 'found', tuples } : { kind: 'nothing' });
+    const isCut = isTooLarge ? { isCut: true } : undefined;
+    const answer: Answer = isEnough ? { kind: 'found', tuples, ...isCut } : { kind: 'nothing' };
+    this.#confirmed(router, call, query.space, answer);
   }
 
   /** T4: a read answers at an instant when no intent can change its matches. Returns whether it waits. */
@@ -405,10 +426,12 @@ export class Reads implements RowObserver {
     if (intents.length === 0 || !this.#wait(waiting)) return intents.length > 0;
     waiting.isLocked = true;
     waiting.intentWait ??= { caller: waiting, space, template };
-    this.#intentWaits.wait(waiting.intentWait, () => {
+    this.#intentWaits.wait(waiting.intentWait, (end) => {
       waiting.isLocked = false;
+      // Otherwise it would delay writers again and again while a home is down.
+      if (end === 'timed-out') waiting.intentWait = undefined;
       // At once, because the next entry can be another intent.
-      this.#wake(waiting);
+      if (end !== 'cancelled') this.#wake(waiting);
     });
     return true;
   }
@@ -489,7 +512,9 @@ export class Reads implements RowObserver {
     if (this.#copies.size > 0) this.#copies.clear();
   }
 
-  #confirmed(to: RouterId, call: CallId, answer: Answer): void {
+  /** The space can be dropped while a call waits or searches. What is left of it is no answer. */
+  #confirmed(to: RouterId, call: CallId, space: SpaceId, found: Answer): void {
+    const answer = isDropped(this.#context, space) ? spaceDropped : found;
     this.#context.ports.confirm(() => this.#context.answer(to, call, answer));
   }
 }

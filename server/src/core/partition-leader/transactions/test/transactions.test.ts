@@ -287,11 +287,22 @@ test('T14: overlapping commits do not starve a take of the newest tuple [3.27]',
   let home = mailFrom(3, there);
   while (there.take('result').length === 0 && home.partition < 20) {
     const next = mailFrom(home.partition + 1, there);
+    put(there, newTuple('mail', 200 + next.partition, [1]));
     send(home, there);
     home = next;
   }
   t.true(home.partition < 10);
 });
+
+for (const [name, listing] of Object.entries(listings))
+  test(`a ${name} that waits while its space is dropped does not find it empty [3.28]`, (t) => {
+    const there = withMails(1);
+    const home = mailFrom(1, there);
+    there.receive(1, listing);
+    there.receive(1, { kind: 'drop-space', call: 6, space: testSpace });
+    deliverBetween(home, there);
+    t.deepEqual(answers(there), ['5 STALE_MAP']);
+  });
 
 test('T4: a long count does not see a write without a commit that came during its search [4.2]', (t) => {
   const there = withMails(1_000);
