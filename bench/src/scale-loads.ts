@@ -1,6 +1,6 @@
 /** The programs of `npm run bench -- scale`. They know nothing about nodes or partitions. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { type Client, connect, type Space, t } from '@tuplet/client';
+import { type Client, connect, type Space, type Transaction, t } from '@tuplet/client';
 
 /** A worker talks to one node, so there are more workers than nodes. */
 const workers = { count: 27, concurrency: 192 };
@@ -21,6 +21,14 @@ const recordCount = 8_000;
 const recordBatch = 1_000;
 const payload = 'x'.repeat(60);
 const patiently = { timeoutMs: 120_000 };
+
+/** The space of the load that only lets V8 compile the servers. */
+export const warmUpSpace = 'warm-up';
+/**
+ * There, only one job in this many completes in its transaction. Its result is stored for minutes, and a partition with
+ * many cannot merge. The nodes would wait for that, and idle nodes discard their compiled code.
+ */
+const warmUpCompletions = 16;
 
 /** `records`: each job changes the record with its own key. */
 export const scaleLoads = ['jobs', 'grid', 'records'] as const;
@@ -81,11 +89,13 @@ export class Load {
     this.#space.worker(
       ['jobs', t.int, t.int, t.string],
       async ([, key, id], claim) => {
+        const change = async (tx: Transaction): Promise<void> => {
+          const [, , count] = await tx.take(['record', key, t.int]);
+          tx.write(['record', key, count + 1]);
+        };
+        const isApart = this.#space.name === warmUpSpace && id % warmUpCompletions !== 0;
         if (this.#kind === 'records')
-          await claim.complete(async (tx) => {
-            const [, , count] = await tx.take(['record', key, t.int]);
-            tx.write(['record', key, count + 1]);
-          });
+          await (isApart ? this.#space.transact(change) : claim.complete(change));
         this.#ran(id);
       },
       { concurrency },

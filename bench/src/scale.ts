@@ -7,7 +7,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { GrowingCluster } from './growing-cluster.ts';
 import { say, verdict } from './report.ts';
-import { Load, type ScaleLoad } from './scale-loads.ts';
+import { Load, type ScaleLoad, warmUpSpace } from './scale-loads.ts';
 
 /** A node with so little CPU answers late. */
 const serveOptions = ['--heartbeat', '500ms', '--log-level', 'error'];
@@ -79,14 +79,14 @@ async function warmUp(
   const countGroups = async (): Promise<number> => (await cluster.describe()).groups.length;
   const groups = await countGroups();
   while (cluster.cpuUs().length < 9) await cluster.join();
-  const load = await Load.start(cluster.url, 'warm-up', kind, options.answerMs);
+  const load = await Load.start(cluster.url, warmUpSpace, kind, options.answerMs);
   const tag = kind === 'grid' ? kind : 'jobs';
   while ((await countGroups()) < groups + 8)
     // The cluster may be moving or splitting the same partition.
-    await admin.splitPartition({ space: 'warm-up', tag }).catch(() => delay(200));
+    await admin.splitPartition({ space: warmUpSpace, tag }).catch(() => delay(200));
   await delay(1_000 * options.warmUp);
   await load.stop();
-  await admin.dropSpace('warm-up');
+  await admin.dropSpace(warmUpSpace);
   while ((await countGroups()) > groups) await delay(500);
   await cluster.resize(3);
 }
