@@ -7,7 +7,7 @@ import { present } from '../../src/base/assert.ts';
 import { decodeCursor, encodeCursor } from '../../src/node/notify/cursor.ts';
 import { tuple } from '../router/bench.ts';
 import { BareWorker } from './bare-worker.ts';
-import { fromNow, jobs, startHouse } from './house.ts';
+import { exactQuotas, fromNow, jobs, startHouse } from './house.ts';
 
 const admin = contract.AdminService.methods;
 
@@ -51,7 +51,7 @@ test('a cursor with a partition that cannot exist is rejected [8.7]', async (t) 
 });
 
 test('a job with the longest timeout can wait for room [14.4]', async (t) => {
-  const { node, client, space } = await startHouse(t);
+  const { node, client, space } = await startHouse(t, exactQuotas);
   await space.writeMany([['job'], ['filler', 'x'.repeat(5_000)]]);
   await client.admin.setSpaceQuotas('jobs', { maxBytes: 1_000 });
   await node.advance(2_000);

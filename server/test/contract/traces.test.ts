@@ -5,7 +5,7 @@ import test, { type ExecutionContext } from 'ava';
 import { methods } from '../gateway/client.ts';
 import { tuple } from '../router/bench.ts';
 import { type Exported, recordSpans, treeOf } from '../spans.ts';
-import { type House, jobs, startHouse } from './house.ts';
+import { exactQuotas, type House, type HouseOptions, jobs, startHouse } from './house.ts';
 
 const [traceId, spanId] = ['4bf92f3577b34da6a3ce929d0e0e4736', '00f067aa0ba902b7'];
 const given = { traceparent: `00-${traceId}-${spanId}-01`, tracestate: 'a=1, b@c=x y' };
@@ -14,8 +14,11 @@ const allSpans = recordSpans();
 let spaces = 0;
 
 /** A space of its own, because the tests share their exporter. */
-async function traced(t: ExecutionContext): Promise<House & { spans(): Exported[] }> {
-  const house = await startHouse(t);
+async function traced(
+  t: ExecutionContext,
+  options?: HouseOptions,
+): Promise<House & { spans(): Exported[] }> {
+  const house = await startHouse(t, options);
   spaces += 1;
   const name = `traced-${spaces}`;
   await house.client.admin.createSpace(name, { maxErrors: 0 });
@@ -220,7 +223,7 @@ test('a write passes on that its trace is not sampled, and as much tracestate as
 });
 
 test('a write that fails rejects as it does without traces, and its span has the reason [5.31]', async (t) => {
-  const { client, space, spans } = await traced(t);
+  const { client, space, spans } = await traced(t, exactQuotas);
   await client.admin.setSpaceQuotas(space.name, { maxTuples: 1 });
   await space.write([17]);
   await t.throwsAsync(space.write([18]), { message: /^write: space .* is full/ });
