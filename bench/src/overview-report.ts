@@ -75,7 +75,7 @@ function byTitle(figures: readonly Figure[]): Map<string, Figure[]> {
   const groups = new Map<string, Figure[]>();
   for (const figure of figures) {
     const { nodes, workload, unit } = figure;
-    const title = `${nodes} node${nodes > 1 ? 's' : ''}: ${workload}${unit === 'ms' ? ', ms' : unit}`;
+    const title = `${nodes} node${nodes > 1 ? 's' : ''}: ${workload}${unit === 'ms' || unit === '%' ? ', ' : ''}${unit}`;
     groups.set(title, [...(groups.get(title) ?? []), figure]);
   }
   return groups;
