@@ -164,8 +164,8 @@ export class Participant {
   }
 
   /**
-   * T14: whether no later call can pass the intent. It then holds back the takes that wait, too. So a take that waits
-   * for another intent, or may need to after its search, must get its turn first.
+   * T14: whether the home can answer before the intent ends. Such an intent blocks all waiting takes. To avoid starving
+   * them, the answer is no while another intent blocks a take, or a long search runs.
    */
   #allowsEarlyAnswer({ templateCount }: Preparing, intent: Intent): boolean {
     const { state, locks, searches } = this.#context;

@@ -101,7 +101,7 @@ class IntentMatcher {
 
   /** The id of the oldest one that it adds. By age, that includes a tuple that it changes into a match. */
   firstAddedBy({ effects }: Intent): TupleId | undefined {
-    // The best tuple could always be newer than some intent.
+    // Such a take would starve: its best tuple can always be newer than some open intent.
     if (this.#prefersNew) return undefined;
     const { tuples } = this.#context.state;
     let first: TupleId | undefined;

@@ -176,7 +176,7 @@ export class Reads implements RowObserver {
     awaitIntents(this.#context, intents, Number.POSITIVE_INFINITY, resume, giveUp);
   }
 
-  /** Counts the memory of a call that must wait, and returns what ends the wait. Rejects the call if there is no room. */
+  /** Charges a waiting call for its memory, and returns the callback for the end of its wait. Without room, rejects it. */
   #keep(
     from: RouterId,
     message: Read | Count | Get,
@@ -512,7 +512,7 @@ export class Reads implements RowObserver {
     if (this.#copies.size > 0) this.#copies.clear();
   }
 
-  /** The space can be dropped while a call waits or searches. What is left of it is no answer. */
+  /** Rejects the call if its space was dropped while it waited or searched, because it would miss the removed tuples. */
   #confirmed(to: RouterId, call: CallId, space: SpaceId, found: Answer): void {
     const answer = isDropped(this.#context, space) ? spaceDropped : found;
     this.#context.ports.confirm(() => this.#context.answer(to, call, answer));
