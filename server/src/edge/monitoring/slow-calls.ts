@@ -72,7 +72,7 @@ export class SlowCalls {
     // Name the longest delays.
     const longest = found.sort((a, b) => b.toMs - b.fromMs - (a.toMs - a.fromMs)).slice(0, 3);
     if (longest.length === 0) {
-      return 'the cause was not the disk of this node, the network or an election: look at the CPU load, and at the alarms of the other nodes';
+      return 'the cause was not the disk of this node, the network or an election: look for transactions on the same tuples, at the CPU load, and at the alarms of the other nodes';
     }
     return `meanwhile ${longest.map(({ text }) => text).join(', ')}`;
   }

@@ -19,7 +19,7 @@ test('a slow call is reported with the slowest work at the same time, longest fi
   nowMs = 60_000;
   slow.ended('take', 350);
   t.deepEqual(said, [
-    'slow call: take took 350 ms, and 1000 others since the last report; the cause was not the disk of this node, the network or an election: look at the CPU load, and at the alarms of the other nodes',
+    'slow call: take took 350 ms, and 1000 others since the last report; the cause was not the disk of this node, the network or an election: look for transactions on the same tuples, at the CPU load, and at the alarms of the other nodes',
   ]);
 });
 
