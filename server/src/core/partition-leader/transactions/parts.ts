@@ -366,7 +366,8 @@ export class Parts {
   ): Reservation | undefined {
     const { reservations, nowMs } = this.#context;
     if (!reservations.hasScopes) return undefined;
-    const reservation = counted ?? reservations.against(footprint, aheadOf(visitor));
+    const reservation =
+      counted ?? reservations.against(footprint, aheadOf(visitor), request.isPart);
     if (reservation === undefined || request.reads.length > 0) return reservation;
     const slowEndMs = reservation.waiter ? 0 : reservation.endMs;
     request.blockedEndMs ??= Math.max(nowMs + blockedMsMax, slowEndMs);

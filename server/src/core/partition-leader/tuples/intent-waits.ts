@@ -11,7 +11,7 @@ import type { SearchCaller } from '../search/searches.ts';
 import { noScope, type Reservation } from '../wait-queue/reservations.ts';
 import { ageOfNow } from './changes.ts';
 
-/** A read delays writers for at most this long at a time, in ms, even if the home of an intent is down. */
+/** A read delays new intents for at most this long at a time, in ms, even if the home of an intent is down. */
 const reservationMsMax = 2_000;
 
 /** What a read depends on. */
@@ -44,7 +44,7 @@ export class IntentWaits {
 
   /**
    * Waits for the intents that exist now. The caller must then look for new ones. From its second wait on, a read
-   * reserves its matches, so that steady commits cannot starve it.
+   * keeps new ones away from its matches, so that steady commits cannot starve it.
    */
   wait(read: IntentWait, done: (end: WaitEnd) => void): void {
     const { reservations, nowMs } = this.#context;
@@ -56,7 +56,9 @@ export class IntentWaits {
     const scope = merge(noScope, { templates: [template] });
     const endMs = nowMs + reservationMsMax;
     const reservation =
-      age === undefined ? undefined : reservations.add({ space, age, scope, endMs });
+      age === undefined
+        ? undefined
+        : reservations.add({ space, age, scope, endMs, stopsOnlyIntents: true });
     const serial = this.#context.nextSerial();
     this.#open.set(key, { serial, read, reservation, done });
     if (reservation === undefined) this.#park(key, serial);

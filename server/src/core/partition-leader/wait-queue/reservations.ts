@@ -51,6 +51,8 @@ export interface Reservation {
   /** See `Contender`. */
   readonly owner: number | undefined;
   readonly waiter: WokenWaiter | undefined;
+  /** T4: set for a plain read, which only needs an instant without intents. Every other call passes it. */
+  readonly stopsOnlyIntents: boolean | undefined;
   onEnd: ((hasLapsed: boolean) => void) | undefined;
 }
 
@@ -89,7 +91,7 @@ interface ReservationContext {
 }
 
 type Options = Pick<Reservation, 'space' | 'age' | 'scope' | 'endMs'> &
-  Partial<Pick<Reservation, 'taken' | 'owner' | 'waiter' | 'onEnd'>>;
+  Partial<Pick<Reservation, 'taken' | 'owner' | 'waiter' | 'stopsOnlyIntents' | 'onEnd'>>;
 
 export class Reservations {
   readonly #context: ReservationContext;
@@ -117,9 +119,22 @@ export class Reservations {
     return this.#all.has(taker as Reservation);
   }
 
-  add({ space, age, scope, taken, endMs, owner, waiter, onEnd }: Options): Reservation {
+  add(options: Options): Reservation {
+    const { space, age, scope, taken, endMs, owner, waiter, stopsOnlyIntents, onEnd } = options;
     const serial = this.#context.nextSerial();
-    const reservation = { space, age, serial, scope, taken, endMs, pins: 0, owner, waiter, onEnd };
+    const reservation = {
+      space,
+      age,
+      serial,
+      scope,
+      taken,
+      endMs,
+      pins: 0,
+      owner,
+      waiter,
+      stopsOnlyIntents,
+      onEnd,
+    };
     this.#all.add(reservation);
     for (const tuple of scope.tuples) this.#indexOf(reservation).add(tuple, reservation);
     if (scope.templates.length + scope.absentHashes.size > 0) this.#broad.add(space, reservation);
@@ -158,8 +173,12 @@ export class Reservations {
     return this.#counted.get(tuple);
   }
 
-  /** A reservation ahead that these changes would break, if any. */
-  against({ space, effects, changedKeys }: Footprint, isAhead: IsAhead): Reservation | undefined {
+  /** A reservation ahead that these changes would break, if any. `isIntent`: they are one part of a two-phase commit. */
+  against(
+    { space, effects, changedKeys }: Footprint,
+    isAhead: IsAhead,
+    isIntent = false,
+  ): Reservation | undefined {
     if (!this.hasScopes) return undefined;
     const matcher = this.#matcher();
     for (const effect of effects) {
@@ -172,7 +191,7 @@ export class Reservations {
           : find(this.#counted.get(effect.tuple), isAhead, matcher));
       if (found !== undefined) return found;
     }
-    return this.#findBroad(space, isAhead, (scope, broad) => {
+    return this.#findBroad(space, isAhead, isIntent, (scope, broad) => {
       broad.count(changedKeys.length);
       return (
         changedKeys.some((key) => scope.absentHashes.has(key)) ||
@@ -195,7 +214,7 @@ export class Reservations {
       const found = find(this.#byTuple.get(tuple), isAhead, matcher);
       if (found !== undefined) return found;
     }
-    return this.#findBroad(space, isAhead, (scope, broad) => {
+    return this.#findBroad(space, isAhead, false, (scope, broad) => {
       broad.countBytes(scope.templates.reduce((sum, { start, end }) => sum + end - start, 0));
       return (
         [...scope.absentHashes].some((key) => wanted.absentHashes.has(key)) ||
@@ -213,7 +232,7 @@ export class Reservations {
     return (
       find(this.#byTuple.get(tuple), (each) => !each.taken && isAhead(each), matcher) ??
       find(this.#counted.get(tuple), isAhead, matcher) ??
-      this.#findBroad(tuples.rows.space(row), isAhead, (scope, broad) =>
+      this.#findBroad(tuples.rows.space(row), isAhead, false, (scope, broad) =>
         coversRow(scope, row, broad),
       )
     );
@@ -237,10 +256,12 @@ export class Reservations {
   #findBroad(
     space: SpaceId,
     isAhead: IsAhead,
+    isIntent: boolean,
     collides: (scope: Scope, matcher: LockMatcher) => boolean,
   ): Reservation | undefined {
     const matcher = this.#matcher();
     for (const reservation of this.#broad.get(space)) {
+      if (reservation.stopsOnlyIntents && !isIntent) continue;
       const { absentHashes, templates } = reservation.scope;
       matcher.count(1 + absentHashes.size + templates.length);
       const isFound = isAhead(reservation) && collides(reservation.scope, matcher);

@@ -268,16 +268,31 @@ for (const [name, listing] of Object.entries(listings))
     });
   }
 
-for (const [name, listing] of Object.entries(listings))
-  test(`T4: a ${name} that is cancelled delays no writer [3.13]`, (t) => {
-    const there = withMails(1);
-    const first = mailFrom(1, there);
-    there.receive(1, listing);
-    mailFrom(3, there);
-    send(first, there);
-    there.receive(1, { kind: 'cancel-read', call: listing.call });
+/** A partition where the listing has met intents twice, and still waits. */
+function withReservation(listing: (typeof listings)[keyof typeof listings]): TestingPartition {
+  const there = withMails(1);
+  const first = mailFrom(1, there);
+  there.receive(1, listing);
+  mailFrom(3, there);
+  send(first, there);
+  return there;
+}
+
+for (const [name, listing] of Object.entries(listings)) {
+  test(`T4: a ${name} that waits for a silent home delays no write of one partition [3.13]`, (t) => {
+    const there = withReservation(listing);
     t.is(put(there, newTuple('mail', 0, [1])).length, 1);
   });
+
+  test(`T4: a ${name} delays new intents only until it is cancelled [3.13]`, (t) => {
+    const there = withReservation(listing);
+    mailFrom(4, there);
+    t.is(there.state.intents.count, 1);
+    there.receive(1, { kind: 'cancel-read', call: listing.call });
+    there.settle();
+    t.is(there.state.intents.count, 2);
+  });
+}
 
 test('T14: overlapping commits do not starve a take of the newest tuple [3.27]', (t) => {
   const there = withMails(1);
