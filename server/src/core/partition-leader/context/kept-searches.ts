@@ -45,9 +45,11 @@ export class KeptSearches {
     }
   }
 
-  drop(key: string): void {
+  /** Returns the search, which is up to date only until the next change. */
+  drop(key: string): Search | undefined {
     const search = this.get(key);
     if (search !== undefined) this.#context.state.tuples.observers.delete(search);
     this.#all.delete(key);
+    return search;
   }
 }

@@ -55,6 +55,8 @@ export class Search implements SlicedSearch {
   #readOrder: Order | undefined;
   /** Whether it has switched from a scan to a new index. It switches only once, so that it terminates. */
   #hasLeftScan = false;
+  /** Whether it has ended once since its last start. It then only has to catch up with changes. */
+  isNearEnd = false;
   /** All candidates up to this position were read. */
   #last: Position | undefined;
   /** Rows of such tuples that have changed since. */
@@ -240,6 +242,7 @@ export class Search implements SlicedSearch {
     this.#index = candidates.index;
     this.#bytes += matching.bytes - begin;
     choice.charge(this.#missedBytes, this.#isScanning ? this.#matchedBytes : 0);
+    this.isNearEnd ||= isOver;
     if (!isOver || this.#first === undefined) return isOver;
     if (this.#first.rows.length >= Math.min(this.count, this.#query.max)) return true;
     // Too many of the first matches are gone, and the next ones were not kept.
@@ -289,6 +292,7 @@ export class Search implements SlicedSearch {
 
   /** Call it if the search pauses without learning about changes. It starts from the beginning. */
   restart(): void {
+    this.isNearEnd = false;
     this.#last = this.#start;
     this.#first?.clear();
     this.#changed.length = 0;

@@ -17,6 +17,7 @@ export interface SlicedSearch extends RowObserver {
   readonly space: SpaceId;
   readonly template: Template;
   readonly isCostly: boolean;
+  readonly isNearEnd?: boolean;
   resume(bytesMax: number): boolean;
   restart(): void;
 }
@@ -77,7 +78,8 @@ export class Searches {
       templates: [template],
     });
     if (key !== undefined) this.#byCall.set(key, search);
-    this.#queueOf(search).add(search);
+    if (search.isNearEnd) this.#addUnderWay(search);
+    else this.#queueOf(search).add(search);
   }
 
   drop(search: SlicedSearch): void {
@@ -114,20 +116,22 @@ export class Searches {
         if (search.resume(end - matching.bytes)) {
           this.drop(search);
           done();
-        } else if (this.#queueOf(search) !== queue) this.#move(search, queue);
+        } else if (this.#queueOf(search) !== queue) {
+          queue.delete(search);
+          this.#addUnderWay(search);
+        }
       }
     }
     this.current = undefined;
   }
 
-  /** Moves a running search to the other queue. If that is busy, the search must start again. */
-  #move(search: SlicedSearch, from: SearchQueue): void {
+  /** If its queue is busy, the search will miss changes, and must start again. */
+  #addUnderWay(search: SlicedSearch): void {
     const queue = this.#queueOf(search);
-    from.delete(search);
     if (queue.isBusy(search.space)) {
       this.#observers.delete(search);
       search.restart();
-    }
+    } else this.#observers.add(search);
     queue.add(search);
   }
 

@@ -409,15 +409,12 @@ export class TransactionReads {
       done(search);
       return;
     }
-    if (key !== undefined) {
-      keptSearches.drop(key);
-      kept?.restart();
-      this.#reserveNothing(call);
-    }
+    if (key !== undefined) keptSearches.drop(key);
     this.#continue(call, view, search, () => {
       done(search);
       if (key !== undefined) keptSearches.add(key, search);
     });
+    if (key !== undefined && !search.isNearEnd) this.#reserveNothing(call);
   }
 
   /** Runs a search over several turns. */

@@ -29,7 +29,6 @@ export type WaitEnd = 'unlocked' | 'timed-out' | 'cancelled';
 interface OpenWait {
   readonly serial: number;
   readonly read: IntentWait;
-  readonly reservation: Reservation | undefined;
   readonly done: (end: WaitEnd) => void;
 }
 
@@ -37,6 +36,8 @@ export class IntentWaits {
   readonly #context: LeaderContext;
   /** By router and call. */
   readonly #open = new Map<string, OpenWait>();
+  /** The reservations, by the same keys. Each outlasts its wait, because the read may need several turns to answer. */
+  readonly #reservations = new Map<string, Reservation>();
 
   constructor(context: LeaderContext) {
     this.#context = context;
@@ -47,51 +48,63 @@ export class IntentWaits {
    * keeps new ones away from its matches, so that steady commits cannot starve it.
    */
   wait(read: IntentWait, done: (end: WaitEnd) => void): void {
-    const { reservations, nowMs } = this.#context;
-    const { caller, space, template, age } = read;
+    const { caller, age } = read;
     const key = callKey(caller.router, caller.call);
     read.age ??= ageOfNow(this.#context);
     // A router can resend a call.
     this.#end(key, 'cancelled');
-    const scope = merge(noScope, { templates: [template] });
-    const endMs = nowMs + reservationMsMax;
-    const reservation =
-      age === undefined
-        ? undefined
-        : reservations.add({ space, age, scope, endMs, stopsOnlyIntents: true });
     const serial = this.#context.nextSerial();
-    this.#open.set(key, { serial, read, reservation, done });
-    if (reservation === undefined) this.#park(key, serial);
-    else this.#context.afterEntriesInFlight(() => this.#park(key, serial));
+    this.#open.set(key, { serial, read, done });
+    if (age === undefined) this.#park(key, serial);
+    else {
+      this.#reserve(key, read, age);
+      this.#context.afterEntriesInFlight(() => this.#park(key, serial));
+    }
+  }
+
+  #reserve(key: string, { space, template }: IntentWait, age: number): void {
+    const { reservations, nowMs } = this.#context;
+    const reservation = reservations.add({
+      space,
+      age,
+      scope: merge(noScope, { templates: [template] }),
+      endMs: nowMs + reservationMsMax,
+      stopsOnlyIntents: true,
+      onEnd: () => this.#reservations.delete(key),
+    });
+    this.#reservations.set(key, reservation);
   }
 
   /** The parked functions know only the key, so that a cancelled read frees its memory at once. */
   #park(key: string, serial: number): void {
     const open = this.#open.get(key);
     if (open?.serial !== serial) return;
-    const { read, reservation } = open;
+    const { read } = open;
     const intents = this.#context.state.intents.changersOf(read.space, read.template);
     const ending = (end: WaitEnd) => (): void => {
       if (this.#open.get(key)?.serial === serial) this.#end(key, end);
     };
-    const age = reservation?.age ?? Number.POSITIVE_INFINITY;
+    const age = this.#reservations.get(key)?.age ?? Number.POSITIVE_INFINITY;
     awaitIntents(this.#context, intents, age, ending('unlocked'), ending('timed-out'));
   }
 
+  /** Also call it when a read has been answered, or waits for matches again. */
   cancel(router: RouterId, call: CallId): void {
-    if (this.#open.size > 0) this.#end(callKey(router, call), 'cancelled');
+    if (this.#open.size + this.#reservations.size > 0)
+      this.#end(callKey(router, call), 'cancelled');
   }
 
+  /** A reservation that has outlasted its wait lapses by itself. */
   dropRouter(router: RouterId): void {
     for (const [key, { read }] of this.#open)
       if (read.caller.router === router) this.#end(key, 'cancelled');
   }
 
   #end(key: string, end: WaitEnd): void {
-    const open = this.#open.get(key);
-    if (open === undefined) return;
+    const [open, reservation] = [this.#open.get(key), this.#reservations.get(key)];
+    if (reservation !== undefined && end !== 'unlocked')
+      this.#context.reservations.end(reservation);
     this.#open.delete(key);
-    if (open.reservation !== undefined) this.#context.reservations.end(open.reservation);
-    open.done(end);
+    open?.done(end);
   }
 }

@@ -49,7 +49,7 @@ class WaitingRead extends WaitingCall {
   fallback: StoredTuple | undefined = undefined;
   /** T4: set once intents have kept it from answering. */
   intentWait: IntentWait | undefined = undefined;
-  /** Whether it waits for them now. */
+  /** Whether it waits for them now. It then ignores changes, and searches again afterwards. */
   isLocked = false;
 
   constructor(from: RouterId, read: Read, context: LeaderContext) {
@@ -64,7 +64,7 @@ class WaitingRead extends WaitingCall {
 
   /** Whether a new match ends its wait even if it is gone at once. Several must exist at one instant. */
   get wantsAnyMatch(): boolean {
-    return !this.isWaitEnded && enoughFor(this.query) === 1;
+    return !this.isWaitEnded && !this.isLocked && enoughFor(this.query) === 1;
   }
 }
 
@@ -263,11 +263,11 @@ export class Reads implements RowObserver {
         ...(sum && { sum }),
       });
     };
-    const search = this.#beginSearch(caller, query, say);
-    if (search === undefined) return;
-    const rejection = rejectionOfMemory(this.#context, space, 'requests');
-    if (rejection === undefined) this.#continueSearch(caller, search, say);
-    else this.#context.answer(from, call, rejection);
+    this.#search(caller, query, say, () => {
+      const rejection = rejectionOfMemory(this.#context, space, 'requests');
+      if (rejection !== undefined) this.#context.answer(from, call, rejection);
+      return rejection === undefined;
+    });
   }
 
   #awaitsIntentsOfCount(router: RouterId, message: Count, earlier?: IntentWait): boolean {
@@ -279,38 +279,30 @@ export class Reads implements RowObserver {
     return true;
   }
 
-  /** Calls `done` if the search ends in this turn. Otherwise returns it, for `#continueSearch`. */
-  #beginSearch(
+  /** Asks `mayContinue` if the search needs more than this turn. */
+  #search(
     caller: SearchCaller,
     query: SearchQuery,
     done: (search: Search) => void,
-  ): Search | undefined {
-    const { keptSearches } = this.#context;
-    const key = keptSearches.count > 0 ? callKey(caller.router, caller.call) : '';
-    const kept = keptSearches.get(key);
-    keptSearches.drop(key);
+    mayContinue: (search: Search) => boolean,
+  ): void {
+    const { state, searches, keptSearches } = this.#context;
+    const { router, call } = caller;
+    const kept = keptSearches.count > 0 ? keptSearches.drop(callKey(router, call)) : undefined;
     const search = kept ?? this.#context.searchFor(query);
-    if (!(kept ? kept.resume(this.#sliceBytes) : search.begin(this.#sliceBytes))) {
-      kept?.restart();
-      return search;
-    }
-    if (kept !== undefined) this.#keepIfLocked(caller, kept);
-    done(search);
-    return undefined;
-  }
-
-  #continueSearch(caller: SearchCaller, search: Search, done: (search: Search) => void): void {
-    this.#context.searches.add(caller, search, () => {
-      this.#keepIfLocked(caller, search);
+    const keep = (): void => {
+      // A long search that began again after each wait would always meet new intents.
+      if (state.intents.changersOf(search.space, search.template).length > 0)
+        keptSearches.add(callKey(router, call), search);
       done(search);
-    });
-  }
-
-  /** A long search that began again after each wait would always meet new intents. */
-  #keepIfLocked({ router, call }: SearchCaller, search: Search): void {
-    const { state, keptSearches } = this.#context;
-    if (state.intents.changersOf(search.space, search.template).length > 0)
-      keptSearches.add(callKey(router, call), search);
+    };
+    if (kept?.resume(this.#sliceBytes)) keep();
+    else if (kept === undefined && search.begin(this.#sliceBytes)) done(search);
+    else {
+      if (mayContinue(search)) searches.add(caller, search, keep);
+      // Commits must not wait for a whole search.
+      if (!search.isNearEnd) this.#intentWaits.cancel(router, call);
+    }
   }
 
   /** Wakes all matching reads. */
@@ -332,7 +324,7 @@ export class Reads implements RowObserver {
     const bytes = state.tuples.bytesOf(row);
     let stored: StoredTuple | undefined;
     for (const waiting of this.#waiting.all(rows.space(row), bytes, this.#offsets.scan(bytes))) {
-      if (!accepts(waiting, rows.state(row), rows.failures(row))) continue;
+      if (waiting.isLocked || !accepts(waiting, rows.state(row), rows.failures(row))) continue;
       // The answer of this read comes from a search, which may find an older match.
       if (waiting.search !== undefined || this.#awake.has(waiting) || this.#skipped.has(waiting)) {
         if (!waiting.wantsAnyMatch || (waiting.woken ?? waiting.fallback) !== undefined) continue;
@@ -365,7 +357,7 @@ export class Reads implements RowObserver {
   /** Answers from the current state, or with the tuple that has woken the read. */
   #wake(waiting: WaitingRead): void {
     this.#awake.delete(waiting);
-    if (waiting.entry === undefined || waiting.search !== undefined) return;
+    if (waiting.entry === undefined || waiting.search !== undefined || waiting.isLocked) return;
     const { query, woken } = waiting;
     // An intent can have added an older match.
     const isFirst = woken !== undefined && waiting.intentWait === undefined;
@@ -381,10 +373,11 @@ export class Reads implements RowObserver {
       waiting.search = undefined;
       this.#decide(waiting, this.#found(query.max, search.rows()));
     };
-    const search = this.#beginSearch(waiting, merge(query, { states }), decide);
-    if (search === undefined || !this.#wait(waiting)) return;
-    waiting.search = search;
-    this.#continueSearch(waiting, search, decide);
+    this.#search(waiting, merge(query, { states }), decide, (search) => {
+      if (!this.#wait(waiting)) return false;
+      waiting.search = search;
+      return true;
+    });
   }
 
   /** Answers, or waits for more matches. */
@@ -404,7 +397,8 @@ export class Reads implements RowObserver {
       return;
     }
     if (!isEnough && !waiting.isWaitEnded) {
-      if (!waiting.isLocked) waiting.intentWait = undefined;
+      waiting.intentWait = undefined;
+      this.#intentWaits.cancel(router, call);
       waiting.lacking = query.min - tuples.length;
       this.#wait(waiting);
       return;
@@ -419,7 +413,6 @@ export class Reads implements RowObserver {
   /** T4: a read answers at an instant when no intent can change its matches. Returns whether it waits. */
   #awaitsIntents(waiting: WaitingRead): boolean {
     const { query, isLaterPage } = waiting;
-    if (waiting.isLocked) return true;
     if (isLaterPage && waiting.intentWait !== undefined) return false;
     const { space, template } = query;
     const intents = this.#context.state.intents.changersOf(space, template);
@@ -467,7 +460,6 @@ export class Reads implements RowObserver {
     if (waiting.search !== undefined) this.#context.searches.drop(waiting.search);
     this.#waiting.remove(waiting);
     this.#skipped.remove(waiting);
-    this.#intentWaits.cancel(waiting.router, waiting.call);
     this.#context.charges.release(waiting);
     if (this.#waiting.count === 0) this.#context.state.tuples.observers.delete(this);
     const calls = this.#calls.get(waiting.router);
@@ -515,6 +507,7 @@ export class Reads implements RowObserver {
   /** Rejects the call if its space was dropped while it waited or searched, because it would miss the removed tuples. */
   #confirmed(to: RouterId, call: CallId, space: SpaceId, found: Answer): void {
     const answer = isDropped(this.#context, space) ? spaceDropped : found;
+    this.#intentWaits.cancel(to, call);
     this.#context.ports.confirm(() => this.#context.answer(to, call, answer));
   }
 }

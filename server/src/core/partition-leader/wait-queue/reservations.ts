@@ -101,6 +101,8 @@ export class Reservations {
   readonly #counted = new SetMap<TupleId, Reservation>();
   /** Those of templates or absent keys, by space. Each call is compared with all of them. */
   readonly #broad = new SetMap<SpaceId, Reservation>();
+  /** Those that stop only intents, by space. */
+  readonly #againstIntents = new SetMap<SpaceId, Reservation>();
 
   constructor(context: ReservationContext) {
     this.#context = context;
@@ -112,7 +114,9 @@ export class Reservations {
 
   /** Whether any reservation does more than lock tuples. */
   get hasScopes(): boolean {
-    return this.#byTuple.size + this.#counted.size + this.#broad.size > 0;
+    return (
+      this.#byTuple.size + this.#counted.size + this.#broad.size + this.#againstIntents.size > 0
+    );
   }
 
   has(taker: object | undefined): taker is Reservation {
@@ -137,7 +141,9 @@ export class Reservations {
     };
     this.#all.add(reservation);
     for (const tuple of scope.tuples) this.#indexOf(reservation).add(tuple, reservation);
-    if (scope.templates.length + scope.absentHashes.size > 0) this.#broad.add(space, reservation);
+    if (stopsOnlyIntents) this.#againstIntents.add(space, reservation);
+    else if (scope.templates.length + scope.absentHashes.size > 0)
+      this.#broad.add(space, reservation);
     this.lock(reservation);
     return reservation;
   }
@@ -155,7 +161,7 @@ export class Reservations {
     const { locks } = this.#context;
     const { space, scope, taken, waiter } = reservation;
     for (const tuple of scope.tuples) this.#indexOf(reservation).delete(tuple, reservation);
-    this.#broad.delete(space, reservation);
+    (reservation.stopsOnlyIntents ? this.#againstIntents : this.#broad).delete(space, reservation);
     if (taken !== undefined) locks.leave(reservation, taken);
     else if (waiter !== undefined) for (const tuple of scope.tuples) locks.release(tuple);
     locks.ended(reservation);
@@ -173,7 +179,7 @@ export class Reservations {
     return this.#counted.get(tuple);
   }
 
-  /** A reservation ahead that these changes would break, if any. `isIntent`: they are one part of a two-phase commit. */
+  /** A reservation ahead that these changes would break, if any. `isIntent`: they will be prepared. */
   against(
     { space, effects, changedKeys }: Footprint,
     isAhead: IsAhead,
@@ -191,7 +197,7 @@ export class Reservations {
           : find(this.#counted.get(effect.tuple), isAhead, matcher));
       if (found !== undefined) return found;
     }
-    return this.#findBroad(space, isAhead, isIntent, (scope, broad) => {
+    const collides = (scope: Scope, broad: LockMatcher): boolean => {
       broad.count(changedKeys.length);
       return (
         changedKeys.some((key) => scope.absentHashes.has(key)) ||
@@ -203,7 +209,11 @@ export class Reservations {
           ),
         )
       );
-    });
+    };
+    return (
+      this.#findBroad(this.#broad.get(space), isAhead, collides) ??
+      (isIntent ? this.#findBroad(this.#againstIntents.get(space), isAhead, collides) : undefined)
+    );
   }
 
   /** A reservation ahead on the same tuple, key or template, if any. Both transactions probably want to change it. */
@@ -214,7 +224,7 @@ export class Reservations {
       const found = find(this.#byTuple.get(tuple), isAhead, matcher);
       if (found !== undefined) return found;
     }
-    return this.#findBroad(space, isAhead, false, (scope, broad) => {
+    return this.#findBroad(this.#broad.get(space), isAhead, (scope, broad) => {
       broad.countBytes(scope.templates.reduce((sum, { start, end }) => sum + end - start, 0));
       return (
         [...scope.absentHashes].some((key) => wanted.absentHashes.has(key)) ||
@@ -232,7 +242,7 @@ export class Reservations {
     return (
       find(this.#byTuple.get(tuple), (each) => !each.taken && isAhead(each), matcher) ??
       find(this.#counted.get(tuple), isAhead, matcher) ??
-      this.#findBroad(tuples.rows.space(row), isAhead, false, (scope, broad) =>
+      this.#findBroad(this.#broad.get(tuples.rows.space(row)), isAhead, (scope, broad) =>
         coversRow(scope, row, broad),
       )
     );
@@ -254,14 +264,12 @@ export class Reservations {
   }
 
   #findBroad(
-    space: SpaceId,
+    all: ReadonlySet<Reservation>,
     isAhead: IsAhead,
-    isIntent: boolean,
     collides: (scope: Scope, matcher: LockMatcher) => boolean,
   ): Reservation | undefined {
     const matcher = this.#matcher();
-    for (const reservation of this.#broad.get(space)) {
-      if (reservation.stopsOnlyIntents && !isIntent) continue;
+    for (const reservation of all) {
       const { absentHashes, templates } = reservation.scope;
       matcher.count(1 + absentHashes.size + templates.length);
       const isFound = isAhead(reservation) && collides(reservation.scope, matcher);

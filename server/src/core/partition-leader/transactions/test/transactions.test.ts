@@ -268,6 +268,49 @@ for (const [name, listing] of Object.entries(listings))
     });
   }
 
+for (const [name, listing] of Object.entries(listings))
+  test(`T4: commits beside many writes do not starve a long ${name} [3.13]`, (t) => {
+    const there = withMails(100);
+    let home = mailFrom(3, there);
+    there.receive(1, listing);
+    while (listed(there) === undefined && home.partition < 20) {
+      const next = mailFrom(home.partition + 1, there);
+      const [first, flags] = [1_000 * next.partition, Array(500).fill(1)];
+      put(
+        there,
+        ...Array.from({ length: 20 }, (_, at) => newTuple('mail', first + at, [...flags, 0])),
+      );
+      send(there, home);
+      send(home, there);
+      home = next;
+    }
+    t.true(home.partition < 10);
+  });
+
+test('T4: a sorted read that has waited does not return a tuple that was never first [3.39]', (t) => {
+  const there = withMails(1);
+  put(there, newTuple('mail', 0, [1]));
+  const home = newGroup(3);
+  commit(
+    home,
+    3,
+    part(home, [writing(newTuple('sent'))]),
+    part(there, [writing(newTuple('mail', 3, [1]))]),
+  );
+  send(home, there);
+  const order = { field: present(fieldPaths[1], 'a key is a field'), isDescending: false };
+  there.receive(
+    1,
+    read(5, urgentMails, { query: query(urgentMails, { order }), waitEnded: false }),
+  );
+  put(there, newTuple('mail', 1, [1]));
+  for (const key of [1, 0]) commit(there, 10 + key, part(there, [deleting('mail', key)]));
+  home.elect();
+  pass(1_500, there, home);
+  t.is(there.state.intents.count, 0);
+  t.deepEqual(there.take('found'), []);
+});
+
 /** A partition where the listing has met intents twice, and still waits. */
 function withReservation(listing: (typeof listings)[keyof typeof listings]): TestingPartition {
   const there = withMails(1);
