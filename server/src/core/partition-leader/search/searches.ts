@@ -17,7 +17,6 @@ export interface SlicedSearch extends RowObserver {
   readonly space: SpaceId;
   readonly template: Template;
   readonly isCostly: boolean;
-  readonly isNearEnd?: boolean;
   resume(bytesMax: number): boolean;
   restart(): void;
 }
@@ -78,8 +77,7 @@ export class Searches {
       templates: [template],
     });
     if (key !== undefined) this.#byCall.set(key, search);
-    if (search.isNearEnd) this.#addUnderWay(search);
-    else this.#queueOf(search).add(search);
+    this.#enqueue(search);
   }
 
   drop(search: SlicedSearch): void {
@@ -118,15 +116,15 @@ export class Searches {
           done();
         } else if (this.#queueOf(search) !== queue) {
           queue.delete(search);
-          this.#addUnderWay(search);
+          this.#enqueue(search);
         }
       }
     }
     this.current = undefined;
   }
 
-  /** If its queue is busy, the search will miss changes, and must start again. */
-  #addUnderWay(search: SlicedSearch): void {
+  /** A search must learn of every change since it has begun to read. If it has to wait for its turn, it starts again. */
+  #enqueue(search: SlicedSearch): void {
     const queue = this.#queueOf(search);
     if (queue.isBusy(search.space)) {
       this.#observers.delete(search);

@@ -90,14 +90,17 @@ export class IntentWaits {
 
   /** Also call it when a read has been answered, or waits for matches again. */
   cancel(router: RouterId, call: CallId): void {
-    if (this.#open.size + this.#reservations.size > 0)
-      this.#end(callKey(router, call), 'cancelled');
+    const { keptSearches } = this.#context;
+    if (this.#open.size + this.#reservations.size + keptSearches.count === 0) return;
+    const key = callKey(router, call);
+    keptSearches.drop(key);
+    this.#end(key, 'cancelled');
   }
 
   /** A reservation that has outlasted its wait lapses by itself. */
   dropRouter(router: RouterId): void {
-    for (const [key, { read }] of this.#open)
-      if (read.caller.router === router) this.#end(key, 'cancelled');
+    for (const { read } of this.#open.values())
+      if (read.caller.router === router) this.cancel(router, read.caller.call);
   }
 
   #end(key: string, end: WaitEnd): void {

@@ -49,7 +49,7 @@ class WaitingRead extends WaitingCall {
   fallback: StoredTuple | undefined = undefined;
   /** T4: set once intents have kept it from answering. */
   intentWait: IntentWait | undefined = undefined;
-  /** Whether it waits for them now. It then ignores changes, and searches again afterwards. */
+  /** Whether it waits for them now. It searches again afterwards. */
   isLocked = false;
 
   constructor(from: RouterId, read: Read, context: LeaderContext) {
@@ -62,9 +62,18 @@ class WaitingRead extends WaitingCall {
     return this.query.after !== undefined;
   }
 
-  /** Whether a new match ends its wait even if it is gone at once. Several must exist at one instant. */
+  /** Whether there can be matches that it does not know. */
+  get isUnsure(): boolean {
+    return this.isLocked || this.search !== undefined;
+  }
+
+  /**
+   * Whether a new match ends its wait even if it is gone at once. Several must exist at one instant, and a sorted one must
+   * have been the first.
+   */
   get wantsAnyMatch(): boolean {
-    return !this.isWaitEnded && !this.isLocked && enoughFor(this.query) === 1;
+    if (this.isUnsure && this.query.order !== undefined) return false;
+    return !this.isWaitEnded && enoughFor(this.query) === 1;
   }
 }
 
@@ -324,9 +333,9 @@ export class Reads implements RowObserver {
     const bytes = state.tuples.bytesOf(row);
     let stored: StoredTuple | undefined;
     for (const waiting of this.#waiting.all(rows.space(row), bytes, this.#offsets.scan(bytes))) {
-      if (waiting.isLocked || !accepts(waiting, rows.state(row), rows.failures(row))) continue;
+      if (!accepts(waiting, rows.state(row), rows.failures(row))) continue;
       // The answer of this read comes from a search, which may find an older match.
-      if (waiting.search !== undefined || this.#awake.has(waiting) || this.#skipped.has(waiting)) {
+      if (waiting.isUnsure || this.#awake.has(waiting) || this.#skipped.has(waiting)) {
         if (!waiting.wantsAnyMatch || (waiting.woken ?? waiting.fallback) !== undefined) continue;
         stored ??= described(state, row);
         waiting.fallback = stored;
@@ -357,7 +366,7 @@ export class Reads implements RowObserver {
   /** Answers from the current state, or with the tuple that has woken the read. */
   #wake(waiting: WaitingRead): void {
     this.#awake.delete(waiting);
-    if (waiting.entry === undefined || waiting.search !== undefined || waiting.isLocked) return;
+    if (waiting.entry === undefined || waiting.isUnsure) return;
     const { query, woken } = waiting;
     // An intent can have added an older match.
     const isFirst = woken !== undefined && waiting.intentWait === undefined;

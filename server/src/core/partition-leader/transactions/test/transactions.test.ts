@@ -10,7 +10,7 @@ import {
 } from '@tuplet/proto';
 import test from 'ava';
 import { present } from '../../../../base/assert.ts';
-import type { TupleId } from '../../../../base/ids.ts';
+import type { SpaceId, TupleId } from '../../../../base/ids.ts';
 import { agesPerMs, type StateLimits } from '../../../../base/limits.ts';
 import { toByteString } from '../../../../schema/fields.ts';
 import type { Query, Reading, RequestedPart } from '../../../../schema/gen/coordination.ts';
@@ -26,6 +26,7 @@ import {
   type TestChange,
   writing,
 } from '../../../partition/test/testing-changes.ts';
+import { Search } from '../../search/search.ts';
 import {
   any,
   define,
@@ -207,6 +208,8 @@ test('T4: a read does not answer "nothing" while an intent may have added a matc
 /** No index serves it, so a search reads all mails. */
 const urgentMails = template('mail', any, { kind: 'list-of', matcher: range(1, 1) });
 
+const byKey = { field: present(fieldPaths[1], 'a key is a field'), isDescending: false };
+
 /** A partition with mails that are not urgent. They are records, so an intent does not lock their tag. */
 function withMails(count: number): TestingPartition {
   const group = newGroup(2, { searchSliceRows: 8 });
@@ -298,17 +301,92 @@ test('T4: a sorted read that has waited does not return a tuple that was never f
     part(there, [writing(newTuple('mail', 3, [1]))]),
   );
   send(home, there);
-  const order = { field: present(fieldPaths[1], 'a key is a field'), isDescending: false };
-  there.receive(
-    1,
-    read(5, urgentMails, { query: query(urgentMails, { order }), waitEnded: false }),
-  );
+  there.receive(1, read(5, urgentMails, { query: query(urgentMails, { order: byKey }) }));
   put(there, newTuple('mail', 1, [1]));
   for (const key of [1, 0]) commit(there, 10 + key, part(there, [deleting('mail', key)]));
   home.elect();
   pass(1_500, there, home);
   t.is(there.state.intents.count, 0);
   t.deepEqual(there.take('found'), []);
+});
+
+test('T8: a kept search that begins again with a new index misses no change', (t) => {
+  const there = newGroup(2);
+  define(there, 'mail', { isUnique: true });
+  for (let first = 100; first < 40_000; first += 1_000)
+    put(there, ...Array.from({ length: 1_000 }, (_, at) => newTuple('mail', first + at, [0])));
+  put(there, newTuple('mail', 1, [1]), newTuple('mail', 3, [1]));
+  const age = there.state.timestampMs * agesPerMs;
+  const attempt = (conflicts: number): void => {
+    const transaction = { age, conflicts, changes: [], takes: false, procedure: 77 };
+    const sorted = query(urgentMails, { order: byKey, max: 10 });
+    there.receive(
+      1,
+      read(5 + conflicts, urgentMails, { query: sorted, waitEnded: true, transaction }),
+    );
+  };
+  const propose = (message: Parameters<typeof there.receive>[1]): void => {
+    there.receive(1, message);
+    there.leader?.flush();
+  };
+  attempt(0);
+  t.is(listed(there), 2);
+
+  propose(
+    mutate(there, undefined, {
+      kind: 'write',
+      space: testSpace,
+      tuples: [newTuple('mail', 4, [1])],
+    }),
+  );
+  attempt(1);
+  const parts = [part(there, [deleting('mail', 1)])];
+  propose(mutate(there, undefined, { kind: 'commit', space: testSpace, age: age - 1, parts }));
+  propose(
+    mutate(there, undefined, {
+      kind: 'write',
+      space: 2 as SpaceId,
+      tuples: [newTuple('secret', 42)],
+    }),
+  );
+  pass(2_500, there);
+  do there.settle();
+  while (there.leader?.hasSlices);
+  const keys = there.take('found')[0]?.tuples.map(({ bytes }) => decodeTuple(bytes)[1]);
+  t.deepEqual(keys, [3, 4]);
+});
+
+test('a long sorted read does not return a tuple that was never first [3.39]', (t) => {
+  const there = withMails(1_000);
+  put(there, newTuple('mail', 0, [1]));
+  there.receive(1, read(5, urgentMails, { query: query(urgentMails, { order: byKey }) }));
+  put(there, newTuple('mail', 1, [1]));
+  for (const key of [1, 0]) commit(there, 10 + key, part(there, [deleting('mail', key)]));
+  t.is(listed(there), undefined);
+});
+
+test('T4: a read that waits for an intent is woken by a tuple that comes and goes [3.27]', (t) => {
+  const there = withMails(1);
+  put(there, newTuple('mail', 1, [1]));
+  const home = newGroup(3);
+  commit(home, 3, part(home, [writing(newTuple('sent'))]), part(there, [deleting('mail', 1)]));
+  send(home, there);
+  there.receive(1, read(5, urgentMails));
+  put(there, newTuple('mail', 2, [1]));
+  commit(there, 10, part(there, [deleting('mail', 2)]));
+  deliverBetween(home, there);
+  t.is(listed(there), 1);
+});
+
+test('T4: the search of a cancelled read no longer follows changes', (t) => {
+  const there = withMails(100);
+  const searches = () => [...there.state.tuples.observers].filter((each) => each instanceof Search);
+  mailFrom(1, there);
+  there.receive(1, listings.read);
+  listed(there);
+  t.is(searches().length, 1);
+  there.receive(1, { kind: 'cancel-read', call: listings.read.call });
+  t.is(searches().length, 0);
 });
 
 /** A partition where the listing has met intents twice, and still waits. */
