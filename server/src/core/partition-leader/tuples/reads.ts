@@ -67,13 +67,9 @@ class WaitingRead extends WaitingCall {
     return this.isLocked || this.search !== undefined;
   }
 
-  /**
-   * Whether a new match ends its wait even if it is gone at once. Several must exist at one instant, and a sorted one must
-   * have been the first.
-   */
+  /** Whether a new match ends its wait even if it is gone at once. */
   get wantsAnyMatch(): boolean {
-    if (this.isUnsure && this.query.order !== undefined) return false;
-    return !this.isWaitEnded && enoughFor(this.query) === 1;
+    return !this.isWaitEnded && acceptsGoneMatch(this.query);
   }
 }
 
@@ -396,7 +392,7 @@ export class Reads implements RowObserver {
     // The tuple may already be gone, because one entry can write it and hand it over (E2). It was
     // visible in between, so the read gets it.
     const seen = woken ?? waiting.fallback;
-    const isGone = found.tuples.length === 0 && seen !== undefined && enoughFor(query) === 1;
+    const isGone = found.tuples.length === 0 && seen !== undefined && acceptsGoneMatch(query);
     const { tuples, isTooLarge } = isGone ? { tuples: [seen], isTooLarge: false } : found;
     const isEnough = isTooLarge || tuples.length >= enoughFor(query);
     // A match that came in time beats the end of the wait.
@@ -566,6 +562,11 @@ function onlyTagOf({ alternatives: [only, ...more] }: Template): Run | undefined
   const [tag, ...others] =
     only?.rest && more.length === 0 ? [...only.matchers, ...only.padded] : [];
   return tag?.kind === 'actual' && others.length === 0 ? tag : undefined;
+}
+
+/** Several matches must exist at one instant, and a sorted one must have been the first (semantics 3.27). */
+function acceptsGoneMatch(query: Query): boolean {
+  return enoughFor(query) === 1 && query.order === undefined;
 }
 
 function enoughFor({ min, max }: Query): number {

@@ -75,8 +75,10 @@ export function* readAcross(own: OwnTransaction, request: ReadRequest): Calls {
     } else {
       own.forget(readsOf(answer));
       const waitMs = Math.max(1, own.waitMs);
-      woken = yield* perform({ ...search, space: own.space, max: 1, order: undefined, waitMs });
-      if (woken.kind !== 'found') return woken;
+      const end = yield* perform({ ...search, space: own.space, max: 1, order: undefined, waitMs });
+      if (end.kind !== 'found') return end;
+      // For a sorted read, another partition may have had an earlier match.
+      if (request.order === undefined) woken = end;
     }
   }
 }

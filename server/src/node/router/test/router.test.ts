@@ -1,6 +1,7 @@
-import { encodeValue } from '@tuplet/proto';
+import { encodeValue, fieldPaths } from '@tuplet/proto';
 import test from 'ava';
 import { any, RouterBench, space, stored, template, tuple } from '../../../../test/router/bench.ts';
+import { present } from '../../../base/assert.ts';
 import { CallMemory } from '../../../base/call-memory.ts';
 import {
   idIn,
@@ -504,6 +505,20 @@ test('a read of many that waits gets the tuple that has woken it, even if that i
     return to === 1 ? { kind: 'found', tuples } : undefined;
   });
   t.like(answers, [{ kind: 'found', tuples }]);
+});
+
+test('a sorted read does not get a tuple that has woken it and is gone [3.27]', (t) => {
+  const bench = new RouterBench();
+  const order = { field: present(fieldPaths[1], 'a tuple has a field 1'), isDescending: false };
+  const { answers } = bench.call(read({ template: template(any, any), order }));
+  const wakes = [[stored(1, 1, tuple('job', 1))]];
+  answerSteps(bench, (to, message) => {
+    if (message.kind !== 'read') return message.kind === 'validate' ? { kind: 'done' } : undefined;
+    if (message.waitEnded) return { kind: 'found', tuples: [], read: readIn(to) };
+    const tuples = wakes.pop();
+    return tuples && { kind: 'found', tuples };
+  });
+  t.deepEqual([wakes, answers], [[], []]);
 });
 
 test('an unpinned read of many does not time out with answers from before its timeout [3.19]', (t) => {

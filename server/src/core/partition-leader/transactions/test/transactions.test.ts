@@ -365,6 +365,15 @@ test('a long sorted read does not return a tuple that was never first [3.39]', (
   t.is(listed(there), undefined);
 });
 
+test('a sorted read does not return the second of two tuples that are taken at once [3.39]', (t) => {
+  const there = withMails(1);
+  const session = withSession(there);
+  there.receive(1, read(50, urgentMails, { query: query(urgentMails, { order: byKey }) }));
+  for (const id of [1, 2]) there.receive(1, take(there, operation(session, id), urgentMails));
+  put(there, newTuple('mail', 2, [1]), newTuple('mail', 1, [1]));
+  t.is(listed(there), undefined);
+});
+
 test('T4: a read that waits for an intent is woken by a tuple that comes and goes [3.27]', (t) => {
   const there = withMails(1);
   put(there, newTuple('mail', 1, [1]));
