@@ -22,7 +22,7 @@ jobs:
       - run: node client/packages/version.mjs --check "$GITHUB_REF_NAME"
       - name: A released version never changes
         run: |
-          published=$(npm view "@tuplet/proto@${GITHUB_REF_NAME#v}" version 2> /dev/null || true)
+          published=$(npm view "tuplet@${GITHUB_REF_NAME#v}" version 2> /dev/null || true)
           if [ -n "$published" ] || gh release view "$GITHUB_REF_NAME" > /dev/null 2>&1; then
             echo "::error::$GITHUB_REF_NAME is already released: set a higher version"
             exit 1
@@ -31,7 +31,7 @@ jobs:
           GH_TOKEN: ${{ github.token }}
       - name: Trusted publishing on npm needs existing packages
         run: |
-          for name in @tuplet/proto @tuplet/client @tuplet/postgres tuplet; do
+          for name in @tuplet/client tuplet; do
             npm view "$name" name || {
               echo "::error::$name is not on npm: see 'Set up publishing' in CONTRIBUTING.md"
               exit 1
@@ -84,7 +84,7 @@ jobs:
     strategy:
       max-parallel: 1
       matrix:
-        package: [tuplet-proto, tuplet-client, tuplet-postgres, tuplet]
+        package: [tuplet-client, tuplet]
     steps:
       - uses: actions/download-artifact@v7
         with:
@@ -93,7 +93,7 @@ jobs:
         with:
           node-version: 24
           registry-url: https://registry.npmjs.org
-      - run: npm publish --provenance --tag "$DIST_TAG" "./${{ matrix.package }}-${GITHUB_REF_NAME#v}.tgz"
+      - run: npm publish --provenance --tag "$DIST_TAG" "./${{ matrix.package }}.tgz"
         env:
           DIST_TAG: ${{ contains(github.ref_name, '-rc.') && 'next' || 'latest' }}
 

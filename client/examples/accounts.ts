@@ -7,12 +7,12 @@
  * Start it several times, and kill some of the processes: the jobs still stay in order.
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { connect, t } from '@tuplet/client';
+import { open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 const jobs = ['open the account', 'pay in 100', 'pay out 70', 'close the account'];
 
-await using client = await connect(TUPLET_SERVER, { name: 'accounts' });
+await using client = (await open(TUPLET_SERVER, { name: 'accounts' })).client;
 await client.admin.createSpace('accounts', { ifNotExists: true });
 const accounts = client.space('accounts');
 // Of the tuples ['job', customer, job], workers get the oldest one of each customer (field 1).

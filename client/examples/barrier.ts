@@ -8,13 +8,12 @@
  * If you kill a process, the others wait until you start it again.
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { connect, t } from '@tuplet/client';
+import { open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 const [, , job = 'monday', name = 'ann', count = '2'] = process.argv;
 
-await using client = await connect(TUPLET_SERVER, { name: `barrier ${name}` });
-const space = client.space('default');
+await using space = await open(TUPLET_SERVER, { name: `barrier ${name}` });
 
 for (const phase of ['load', 'sort', 'merge']) {
   // After a restart, the process continues with its first unfinished phase.

@@ -7,11 +7,11 @@
  * keep the pauses.
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { connect, t } from '@tuplet/client';
+import { open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 
-await using client = await connect(TUPLET_SERVER, { name: 'crawler' });
+await using client = (await open(TUPLET_SERVER, { name: 'crawler' })).client;
 await client.admin.createSpace('web', { maxErrors: 3, ifNotExists: true });
 const web = client.space('web');
 // Of the tuples ['page', host, url], workers get one at a time for each host (field 1).

@@ -13,7 +13,7 @@ import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text as readText } from 'node:stream/consumers';
 import { setTimeout as pause } from 'node:timers/promises';
-import { connect, Failure, t } from '@tuplet/client';
+import { Failure, open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447', SESSION_LEASE_MS = '10000' } = process.env;
 const { PROVIDER_URL = '', WEBHOOK_URL = '', PORT = '0' } = process.env;
@@ -22,7 +22,7 @@ const uploadBytesMax = 2 * 1024 * 1024;
 const chunkPattern = /.{1,8000}/gsu;
 
 const sessionLeaseMs = Number(SESSION_LEASE_MS);
-await using client = await connect(TUPLET_SERVER, { name: 'documents', sessionLeaseMs });
+await using client = (await open(TUPLET_SERVER, { name: 'documents', sessionLeaseMs })).client;
 await client.admin.createSpace('documents', {
   tupleBytesMax: 3 * 1024 * 1024,
   maxErrors: 0, // a 429 counts as an error, and must never make a job dead

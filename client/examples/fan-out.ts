@@ -7,13 +7,12 @@
  *
  * If you kill a reader and start it again, it continues where it was.
  */
-import { connect, t } from '@tuplet/client';
+import { open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 const [, , name = 'ann'] = process.argv;
 
-await using client = await connect(TUPLET_SERVER, { name: `reader ${name}` });
-const space = client.space('default');
+await using space = await open(TUPLET_SERVER, { name: `reader ${name}` });
 await space.define('reader', { key: 1, unique: true });
 
 const [, , saved] = (await space.readIfExists(['reader', name, t.string])) ?? [];

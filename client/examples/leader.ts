@@ -6,11 +6,11 @@
  * One process is the leader and publishes. If you stop or kill it, another one becomes the leader.
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Claim, connect, t } from '@tuplet/client';
+import { type Claim, open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 
-await using client = await connect(TUPLET_SERVER, { name: 'leader' });
+await using client = (await open(TUPLET_SERVER, { name: 'leader' })).client;
 // Each crash of a leader counts as a failure. 0 means that the tuple survives any number of them.
 await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');

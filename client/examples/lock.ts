@@ -7,12 +7,12 @@
  */
 import { readFile, rename, writeFile } from 'node:fs/promises';
 import { setTimeout as pause } from 'node:timers/promises';
-import { connect } from '@tuplet/client';
+import { open } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 const [, , file = 'counter.txt'] = process.argv;
 
-await using client = await connect(TUPLET_SERVER, { name: 'lock' });
+await using client = (await open(TUPLET_SERVER, { name: 'lock' })).client;
 // Each crash of a holder counts as a failure. 0 means that a lock survives any number of them.
 await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');

@@ -7,7 +7,7 @@
  * and no money is lost. The shop has no unicorns, so that order is dead after three attempts.
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { connect, t } from '@tuplet/client';
+import { open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 const price = 50;
@@ -17,7 +17,7 @@ const stock = new Map([
   ['chair', { shelf: 'C', postage: 12 }],
 ]);
 
-await using client = await connect(TUPLET_SERVER, { name: 'orders' });
+await using client = (await open(TUPLET_SERVER, { name: 'orders' })).client;
 // An order is dead after three errors in the same stage. Crashes are no errors.
 await client.admin.createSpace('shop', { maxErrors: 3, ifNotExists: true });
 const shop = client.space('shop');

@@ -3,12 +3,11 @@
  *
  *     node client/dist/examples/producer.js
  */
-import { connect, t } from '@tuplet/client';
+import { open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 
-await using client = await connect(TUPLET_SERVER, { name: 'producer' });
-const space = client.space('default');
+await using space = await open(TUPLET_SERVER, { name: 'producer' });
 for (let n = 1; n <= 10; n += 1) await space.write(['square', n]);
 for (let n = 1; n <= 10; n += 1) {
   // The type follows from the template: ['squared', number, number].

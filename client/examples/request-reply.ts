@@ -8,13 +8,12 @@
  */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
-import { connect, t } from '@tuplet/client';
+import { open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 const patienceMs = 60_000;
 
-await using client = await connect(TUPLET_SERVER, { name: 'request-reply' });
-const space = client.space('default');
+await using space = await open(TUPLET_SERVER, { name: 'request-reply' });
 const questions = process.argv.slice(2);
 if (questions.length === 0) await serve();
 else for (const answer of await Promise.all(questions.map(ask))) console.log(answer);

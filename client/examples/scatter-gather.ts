@@ -7,13 +7,12 @@
  * Start the first command several times, and kill some of the processes: the result is still right.
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { connect, t } from '@tuplet/client';
+import { open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 const parts = 10;
 
-await using client = await connect(TUPLET_SERVER, { name: 'scatter-gather' });
-const space = client.space('default');
+await using space = await open(TUPLET_SERVER, { name: 'scatter-gather' });
 const [, , limit] = process.argv;
 if (limit === undefined) await work();
 else {

@@ -5,12 +5,12 @@
  *
  * Start it several times, and kill some of the processes: together, they still keep the limit.
  */
-import { connect, t } from '@tuplet/client';
+import { open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 const downloadsMax = 3;
 
-await using client = await connect(TUPLET_SERVER, { name: 'semaphore' });
+await using client = (await open(TUPLET_SERVER, { name: 'semaphore' })).client;
 // Each crash of a holder counts as a failure. 0 means that a permit survives any number of them.
 await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');

@@ -6,12 +6,12 @@
  * Start as many as you like, and kill some of them: every number is still squared.
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { connect, t } from '@tuplet/client';
+import { open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 
-await using client = await connect(TUPLET_SERVER, { name: 'worker' });
-const worker = client.space('default').worker(
+await using space = await open(TUPLET_SERVER, { name: 'worker' });
+const worker = space.worker(
   ['square', t.int],
   async ([, n]) => {
     console.log(`squaring ${n}`);

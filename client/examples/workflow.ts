@@ -8,11 +8,11 @@
  * charged is shipped or refunded, and none is both.
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Claim, connect, Failure, t } from '@tuplet/client';
+import { type Claim, Failure, open, t } from 'tuplet';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 
-await using client = await connect(TUPLET_SERVER, { name: 'workflow' });
+await using client = (await open(TUPLET_SERVER, { name: 'workflow' })).client;
 await client.admin.createSpace('checkout', { ifNotExists: true });
 const space = client.space('checkout');
 await space.define('order', { rate: { total: '5/s' } });

@@ -1,149 +1,97 @@
 /**
- * Builds the packages that are published: `npm run packages` writes them to `build/packages` and
- * packs each into a `.tgz` file there, and the Python package into a `.whl` file. Those for npm have an
- * ES module and a CommonJS build with types, and no tests or source maps.
+ * Builds the packages that are published: `npm run packages` writes them to `build/packages`, and packs them into
+ * `tuplet.tgz`, `tuplet-client.tgz` and a `.whl` file for Python. Decision 0037 explains their form.
  */
 import { execFile, execFileSync, spawnSync } from 'node:child_process';
-import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join, resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import * as fs from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
-import { build } from 'esbuild';
 import { rollup } from 'rollup';
 import { dts } from 'rollup-plugin-dts';
+import { bundleEntry, bundleKoffi, bundlePrograms, bundleSdk, root } from './bundles.mjs';
 
-const root = fileURLToPath(new URL('../..', import.meta.url));
 const target = join(root, 'build/packages');
+const readJson = (path) => JSON.parse(fs.readFileSync(join(root, path), 'utf8'));
+const commit = commitOf();
 
-/**
- * Entry points by export name, relative to `dist/src` without extension. `files` are copied as they
- * are. `separate` keeps one file per module, so that the classes of all entry points are the same.
- * `untyped` are entry points that only our own code loads.
- */
+/** The entry points by export name are relative to `dist/src`. */
 const packages = [
   {
-    folder: 'proto',
-    entries: {
-      '.': 'index',
-      './contract': 'gen/contract',
-      './grpc-internals': 'grpc-internals',
-      './wire': 'wire',
-    },
-    separate: true,
-    files: ['tuplet/v1', 'google', 'errors.json'],
-  },
-  {
     folder: 'client',
-    entries: { '.': 'index', './admin': 'admin/index' },
-    untyped: { './heartbeat-thread': 'heartbeat/heartbeat-thread', './internal': 'internal' },
-    separate: true,
+    archive: 'tuplet-client.tgz',
+    entries: { index: 'index', admin: 'admin/index' },
   },
-  { folder: 'client/postgres', entries: { '.': 'index' } },
   {
     folder: 'server',
-    entries: { '.': 'index', './admin': 'admin', './testing': 'testing' },
-    untyped: { './node-thread': 'embedded/node-thread' },
-    programs: ['cli/main'],
-    files: ['bin'],
-    hasConsole: true,
+    archive: 'tuplet.tgz',
+    entries: { index: 'index', admin: 'admin', postgres: 'postgres', testing: 'testing' },
+    addServer,
   },
 ];
 
-/** In CommonJS there is no `import.meta`. The banner defines what replaces it. */
-const commonJs = {
-  define: { 'import.meta.resolve': 'resolveImport', 'import.meta.url': 'undefined' },
-  banner: {
-    js: "const resolveImport = (name) => require('node:url').pathToFileURL(require.resolve(name)).href;",
-  },
-};
-
-/** Dependencies that are only ES modules. Jest cannot load them, so the CommonJS build contains them. */
-const onlyEsModules = ['jose'];
-
-// `npm install ./tuplet-*.tgz` fails if there are packages of two versions.
-rmSync(target, { recursive: true, force: true });
+fs.rmSync(target, { recursive: true, force: true });
 const wheel = buildWheel();
+const sdk = await bundleSdk(`${readJson('client/package.json').version}+${commit}`);
 for (const each of packages) await buildPackage(each);
 process.stdout.write(await wheel);
 
-async function buildPackage(each) {
-  const { folder, entries, untyped = {}, programs = [], separate, files = [], hasConsole } = each;
-  const source = join(root, folder);
-  const out = join(target, basename(folder));
-  rmSync(out, { recursive: true, force: true });
-  const about = JSON.parse(readFileSync(join(source, 'package.json'), 'utf8'));
-  const built = [...Object.values(entries), ...Object.values(untyped)];
-  const contained = new Set(hasConsole ? ['preact'] : []);
-  for (const format of ['esm', 'cjs']) {
-    const folderOut = join(out, format);
-    const common = {
-      platform: 'node',
-      target: 'node20',
-      format,
-      outdir: folderOut,
-      legalComments: 'none',
-      logLevel: 'warning',
-      ...(format === 'cjs' ? commonJs : {}),
-    };
-    const paths = (names) => names.map((name) => join(source, 'dist/src', `${name}.js`));
-    if (separate) {
-      const modules = modulesOf(paths(built));
-      // Jest cannot run `import()`.
-      const supported = { 'dynamic-import': format === 'esm' };
-      await build({
-        ...common,
-        supported,
-        entryPoints: modules,
-        outbase: join(source, 'dist/src'),
-      });
-    } else {
-      const programsToo = format === 'esm' ? programs : [];
-      const { metafile } = await build({
-        ...common,
-        entryPoints: paths([...built, ...programsToo]),
-        entryNames: '[name]',
-        chunkNames: 'shared-[hash]',
-        bundle: true,
-        external: dependenciesOf(about, format),
-        splitting: format === 'esm',
-        metafile: true,
-      });
-      for (const { inputs } of Object.values(metafile.outputs))
-        for (const path of Object.keys(inputs)) {
-          const name = /node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(path)?.[1];
-          if (name !== undefined) contained.add(name);
-        }
-    }
-    await writeTypes(
-      join(source, 'dist/src'),
-      Object.values(entries),
-      folderOut,
-      folder === 'client',
-    );
-    if (format === 'cjs')
-      writeFileSync(join(folderOut, 'package.json'), '{ "type": "commonjs" }\n');
+async function buildPackage({ folder, archive, entries, addServer }) {
+  const out = join(target, folder);
+  const write = (path, text) => {
+    fs.mkdirSync(join(out, path, '..'), { recursive: true });
+    fs.writeFileSync(join(out, path), text);
+  };
+  const sources = Object.entries(entries).map(([name, path]) => [
+    name,
+    join(root, folder, 'dist/src', path),
+  ]);
+  const manifest = manifestOf(folder);
+  const bundles = [sdk];
+  for (const [name, source] of sources) {
+    bundles.push(await bundleEntry(name, `${source}.js`));
+    const files = { types: `./lib/${name}.d.ts`, default: `./lib/${name}.js` };
+    manifest.exports[name === 'index' ? '.' : `./${name}`] = files;
+    // TypeScript's oldest way to find modules, which NestJS projects use, ignores `exports`.
+    const stub = { main: `../lib/${name}.js`, types: `../lib/${name}.d.ts` };
+    if (name !== 'index') write(`${name}/package.json`, JSON.stringify(stub));
   }
-  for (const file of files) cpSync(join(source, file), join(out, file), { recursive: true });
-  cpSync(join(root, 'LICENSE'), join(out, 'LICENSE'));
-  if (contained.size > 0) writeFileSync(join(out, 'LICENSES'), licensesOf([...contained].sort()));
-  writeFileSync(join(out, 'README.md'), readmeOf(folder));
-  if (hasConsole)
-    cpSync(join(root, 'client/tools/dist/src/console/page'), join(out, 'esm/page'), {
-      recursive: true,
-    });
-  for (const file of Object.values(about.bin ?? {})) {
-    const command = join(out, file);
-    writeFileSync(command, readFileSync(command, 'utf8').replace(/dist\/src\/\w+\//, 'esm/'));
-  }
-  writeManifest(each, about, out);
-  const packed = execFileSync('npm', ['pack', '--json', '--pack-destination', target], {
-    cwd: out,
-    encoding: 'utf8',
+  bundles.push(...((await addServer?.(manifest, out)) ?? []));
+  for (const [name, text] of bundles.flatMap(({ files }) => files)) write(`lib/${name}`, text);
+  await writeTypes(sources, join(out, 'lib'));
+  write('LICENSE', fs.readFileSync(join(root, 'LICENSE')));
+  write('LICENSES', licensesOf(bundles.flatMap(({ libraries }) => libraries)));
+  write('README.md', readmeOf(folder));
+  write('package.json', `${JSON.stringify(manifest, undefined, 2)}\n`);
+  pack(out, archive);
+}
+
+/** Adds the command, the thread of `open`, and the files that they read. Returns their bundles. */
+async function addServer(manifest, out) {
+  Object.assign(manifest, {
+    bin: { tuplet: './lib/main.mjs' },
+    imports: { '#koffi': './lib/koffi.js' },
+    // Only its binaries: pnpm refuses koffi itself, because that has an install script.
+    optionalDependencies: readJson('node_modules/koffi/package.json').optionalDependencies,
+    // Yarn would keep the package in a zip file, from which no thread can start.
+    preferUnplugged: true,
   });
-  const [{ filename, size, unpackedSize, entryCount }] = JSON.parse(packed);
-  const kilobytes = (bytes) => `${Math.round(bytes / 1_000).toLocaleString('en-US')} kB`;
+  manifest.exports['./node-thread'] = './lib/node-thread.mjs';
+  const copy = (from, to) => fs.cpSync(join(root, from), join(out, to), { recursive: true });
+  copy('client/tools/dist/src/console/page', 'lib/page');
+  copy('node_modules/grpc-health-check/proto/health', 'lib/proto/health');
+  const page = { files: [], libraries: ['node_modules/preact', 'node_modules/uplot'] };
+  return [await bundlePrograms(), await bundleKoffi(), page];
+}
+
+function pack(folder, archive) {
+  const options = { cwd: folder, encoding: 'utf8' };
+  const packed = execFileSync('npm', ['pack', '--json', '--pack-destination', target], options);
+  const [{ filename, size, unpackedSize }] = JSON.parse(packed);
+  fs.renameSync(join(target, filename), join(target, archive));
+  const megabytes = (bytes) => `${(bytes / 1e6).toFixed(1)} MB`;
   process.stdout.write(
-    `build/packages/${filename}: ${kilobytes(size)}, ${entryCount} files, ${kilobytes(unpackedSize)} unpacked\n`,
+    `build/packages/${archive}: ${megabytes(size)}, ${megabytes(unpackedSize)} unpacked\n`,
   );
 }
 
@@ -157,67 +105,28 @@ async function buildWheel() {
     if (error.code !== 'ENOENT' && !/No module named pip/.test(error.stderr)) throw error;
     return 'The Python package was not built: install python3 and pip.\n';
   }
-  const name = readdirSync(target).find((each) => each.endsWith('.whl'));
+  const name = fs.readdirSync(target).find((each) => each.endsWith('.whl'));
   return `build/packages/${name}\n`;
 }
 
-/** Writes `package.json` as it is published. */
-function writeManifest({ folder, entries, untyped = {}, programs = [], separate }, about, out) {
-  const place = (name) => (separate ? name : name.split('/').at(-1));
-  const exported = {};
-  for (const [name, entry] of Object.entries(entries)) {
-    const js = place(entry);
-    exported[name] = {
-      import: { types: `./esm/${entry}.d.ts`, default: `./esm/${js}.js` },
-      require: { types: `./cjs/${entry}.d.ts`, default: `./cjs/${js}.js` },
-    };
-    // TypeScript's oldest way to find modules, which NestJS projects use, ignores `exports`.
-    if (name !== '.') {
-      const stub = join(out, name);
-      mkdirSync(stub, { recursive: true });
-      const up = '../'.repeat(name.split('/').length - 1);
-      const main = { main: `${up}cjs/${js}.js`, types: `${up}cjs/${entry}.d.ts` };
-      writeFileSync(join(stub, 'package.json'), `${JSON.stringify(main)}\n`);
-    }
-  }
-  for (const [name, entry] of Object.entries(untyped)) {
-    exported[name] = { import: `./esm/${place(entry)}.js`, require: `./cjs/${place(entry)}.js` };
-  }
-  exported['./package.json'] = './package.json';
-  const { name, version, description, type, license, engines, bin } = about;
-  const { dependencies, optionalDependencies, peerDependencies, peerDependenciesMeta } = about;
-  const published = {
+/** `package.json` as it is published, without its entry points. */
+function manifestOf(folder) {
+  const { name, version, description, license, engines } = readJson(`${folder}/package.json`);
+  return {
     name,
     version,
-    commit: commitOf(),
+    commit,
     description,
     keywords: ['tuple space', 'job queue', 'workers', 'coordination', 'raft', 'javaspaces'],
     license,
     ...repositoryOf(folder),
-    type,
+    type: 'commonjs',
     engines,
-    ...(entries['.'] && { main: './cjs/index.js', types: './cjs/index.d.ts' }),
-    ...(bin && { bin }),
-    exports: exported,
-    sideEffects: programs.length > 0,
-    dependencies: pinned(dependencies, version),
-    optionalDependencies,
-    peerDependencies: pinned(peerDependencies, version),
-    peerDependenciesMeta,
+    main: './lib/index.js',
+    types: './lib/index.d.ts',
+    exports: { './package.json': './package.json' },
     publishConfig: { access: 'public' },
   };
-  writeFileSync(join(out, 'package.json'), `${JSON.stringify(published, undefined, 2)}\n`);
-}
-
-/** In a checkout, our packages need each other as `*`. Published, they need the same version. */
-function pinned(dependencies, version) {
-  if (dependencies === undefined) return undefined;
-  return Object.fromEntries(
-    Object.entries(dependencies).map(([name, range]) => [
-      name,
-      name.startsWith('@tuplet/') ? version : range,
-    ]),
-  );
 }
 
 /** The commit of the source. A container image is built without the repository, so it sets COMMIT. */
@@ -230,12 +139,13 @@ function commitOf() {
   return status === 0 ? stdout.trim() : undefined;
 }
 
-/** The licenses of packages whose code is copied into another one. They demand to be copied, too. */
-function licensesOf(names) {
-  const texts = names.map((name) => {
-    const folder = join(root, 'node_modules', name);
-    const file = readdirSync(folder).find((each) => /^licen[cs]e/i.test(each));
-    return `${name}\n\n${readFileSync(join(folder, file), 'utf8')}`;
+/** The licenses of the libraries in these folders. They demand to be copied with their code. */
+function licensesOf(folders) {
+  const texts = [...new Set(folders)].sort().map((folder) => {
+    const { name, version, license } = readJson(`${folder}/package.json`);
+    const file = fs.readdirSync(join(root, folder)).find((each) => /^licen[cs]e/i.test(each));
+    const text = file === undefined ? license : fs.readFileSync(join(root, folder, file), 'utf8');
+    return `${name} ${version}\n\n${text}`;
   });
   return texts.join('\n\n');
 }
@@ -244,7 +154,7 @@ function licensesOf(names) {
 function readmeOf(folder) {
   const { repository } = repositoryOf(folder);
   const base = repository?.url.replace(/^git\+/, '').replace(/\.git$/, '');
-  const text = readFileSync(join(root, folder, 'README.md'), 'utf8');
+  const text = fs.readFileSync(join(root, folder, 'README.md'), 'utf8');
   return text.replace(/\[([^\]]*)\]\((?![a-z]+:|#)([^)]*)\)/g, (_, words, path) =>
     base?.startsWith('https:')
       ? `[${words}](${new URL(path, `${base}/blob/main/${folder}/`)})`
@@ -252,66 +162,53 @@ function readmeOf(folder) {
   );
 }
 
-function dependenciesOf({ dependencies, optionalDependencies, peerDependencies }, format) {
-  const names = Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies });
-  return format === 'esm' ? names : names.filter((name) => !onlyEsModules.includes(name));
-}
-
 /** Where the sources are, if the checkout comes from a public address. */
 function repositoryOf(folder) {
-  const { repository } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  const { repository } = readJson('package.json');
   const url = repository?.url ?? repository ?? remote();
   if (url === undefined) return {};
   return { repository: { type: 'git', url, directory: folder } };
 }
 
 function remote() {
-  try {
-    const url = execFileSync('git', ['remote', 'get-url', 'origin'], {
-      cwd: root,
-      encoding: 'utf8',
-    });
-    return /^(https:|git@|ssh:)/.test(url) ? url.trim() : undefined;
-  } catch {
-    return undefined;
-  }
+  const { stdout } = spawnSync('git', ['remote', 'get-url', 'origin'], {
+    cwd: root,
+    encoding: 'utf8',
+  });
+  return /^(https:|git@|ssh:)/.test(stdout) ? stdout.trim() : undefined;
 }
 
 /** Writes one file of declarations per entry point, with only the types that its users can reach. */
-async function writeTypes(source, entries, folder, hasOneChunk) {
+async function writeTypes(sources, folder) {
+  const resolveId = (name) =>
+    name.startsWith('@tuplet/')
+      ? fileURLToPath(import.meta.resolve(name)).replace(/\.js$/, '.d.ts')
+      : null;
   const bundle = await rollup({
-    input: Object.fromEntries(entries.map((entry) => [entry, join(source, `${entry}.d.ts`)])),
-    external: (name) => !name.startsWith('.') && !name.startsWith('/'),
-    plugins: [dts()],
+    input: Object.fromEntries(sources.map(([name, source]) => [name, `${source}.d.ts`])),
+    external: (name) => !/^([./]|@tuplet\/)/.test(name),
+    plugins: [{ name: 'our packages', resolveId }, dts({ respectExternal: true })],
     onwarn: (warning) => {
-      if (warning.code !== 'EMPTY_BUNDLE') throw new Error(warning.message);
+      if (warning.code !== 'UNUSED_EXTERNAL_IMPORT') throw new Error(warning.message);
     },
   });
+  const isOfSdk = (id) =>
+    ['client', 'proto'].some((each) => id.startsWith(join(root, each, 'dist')));
   await bundle.write({
     dir: folder,
     entryFileNames: '[name].d.ts',
-    chunkFileNames: 'shared-[hash].d.ts',
+    chunkFileNames: '[name].d.ts',
     // In several chunks, helper types would be exported, and TypeScript would try to name them (TS2742).
-    ...(hasOneChunk && {
-      manualChunks: (id, { getModuleInfo }) => (getModuleInfo(id).isEntry ? undefined : 'all'),
-    }),
+    manualChunks: (id, { getModuleInfo }) =>
+      isOfSdk(id) && !getModuleInfo(id).isEntry ? 'shared' : undefined,
   });
   await bundle.close();
-}
-
-/** The files that these modules import, and the modules themselves. */
-function modulesOf(paths, found = new Set()) {
-  for (const path of paths) {
-    if (found.has(path)) continue;
-    found.add(path);
-    modulesOf(importsOf(path, '.js'), found);
+  // The plugin drops the `type` of re-exports, so a program could import a class that is missing at run time.
+  for (const [name, source] of sources) {
+    const values = await import(pathToFileURL(`${source}.js`));
+    const marked = (list) =>
+      list.replace(/\w+ as (\w+)/g, (all, exported) => (exported in values ? all : `type ${all}`));
+    const file = join(folder, `${name}.d.ts`);
+    fs.writeFileSync(file, fs.readFileSync(file, 'utf8').replace(/^export \{.*\} from/gm, marked));
   }
-  return [...found];
-}
-
-function importsOf(path, extension) {
-  const text = readFileSync(path, 'utf8');
-  return [...text.matchAll(/(?:from|import)\s*\(?'(\.[^']+)\.[jt]s'/g)].map(([, name]) =>
-    resolve(dirname(path), name + extension),
-  );
 }

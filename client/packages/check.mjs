@@ -1,6 +1,7 @@
 /**
  * Checks the packages in `build/packages` as their users meet them: `npm run suite packages` installs
  * them into new projects of the usual kinds, which compile and run a small program, and lints them.
+ * With `--long`, it checks only the slow projects of `setups.mjs`. Other arguments choose projects of that file by name.
  */
 import { execFile, execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -8,12 +9,15 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { quickSetups, slowSetups } from './setups.mjs';
 
 const here = dirname(fileURLToPath(import.meta.url));
 const built = join(here, '../../build/packages');
 const archives = readdirSync(built).filter((name) => name.endsWith('.tgz'));
-const base = mkdtempSync(join(tmpdir(), 'tuplet-packages-'));
-const tools = ['typescript@5.9.3', '@types/node@20', 'jest@30', 'vitest@3', 'ava@7'];
+const temporary = mkdtempSync(join(tmpdir(), 'tuplet-'));
+/** The projects below share the packages in this folder. */
+const base = join(temporary, 'shared');
+const tools = ['typescript@5.9.3', '@types/node@20', 'jest@29', 'vitest@3', 'ava@7'];
 /** The oldest version that the README of the SDK promises. */
 const oldestTypeScript = 'oldest-typescript@npm:typescript@5.4.5';
 const tsc = '../node_modules/typescript/bin/tsc';
@@ -30,10 +34,10 @@ const body = `
   await node.close();
   if (typeof pump !== 'function') throw new Error('no pump');`;
 const imports = `import { connect, t } from '@tuplet/client';
-import { pump } from '@tuplet/postgres';
+import { pump } from 'tuplet/postgres';
 import { startTestNode } from 'tuplet/testing';`;
 const requires = `const { connect, t } = require('@tuplet/client');
-const { pump } = require('@tuplet/postgres');
+const { pump } = require('tuplet/postgres');
 const { startTestNode } = require('tuplet/testing');`;
 const typed = `${imports}
 async function main(): Promise<void> {${body}
@@ -203,7 +207,7 @@ const projects = {
   'Command line': {
     'package.json': '{ "type": "module" }',
     'agent.js': agent,
-    'units.mjs': `import { t } from '@tuplet/client';\nexport const squares = ${unit};`,
+    'units.mjs': `import { t } from 'tuplet';\nexport const squares = ${unit};`,
     'units.cjs': `const { t } = require('@tuplet/client');\nexports.squares = ${unit};`,
     'run.js': runsUnits,
     run: [
@@ -230,7 +234,8 @@ function check(name, command, args, cwd) {
       cwd,
       stdio: 'pipe',
       encoding: 'utf8',
-      env: { ...process.env, PATH: path },
+      env: { ...process.env, PATH: path, NEXT_TELEMETRY_DISABLED: '1' },
+      timeout: 600_000,
     });
     process.stdout.write(
       `ok      ${name} (${((performance.now() - begunMs) / 1_000).toFixed(1)} s)\n`,
@@ -241,8 +246,18 @@ function check(name, command, args, cwd) {
   }
 }
 
-try {
-  writeFileSync(join(base, 'package.json'), '{ "private": true }');
+/** Writes the files of a project into a new folder, and returns that. */
+function create(parent, name, files) {
+  const folder = join(parent, name.replaceAll(/\W+/g, '-').toLowerCase());
+  for (const [file, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(folder, file)), { recursive: true });
+    writeFileSync(join(folder, file), `${text}\n`);
+  }
+  return folder;
+}
+
+async function checkShared() {
+  create(temporary, 'shared', { 'package.json': '{ "private": true }' });
   const own = archives.map((name) => join(built, name));
   const installing = promisify(execFile)('sh', ['-c', installWheel]);
   check(
@@ -253,24 +268,32 @@ try {
   );
   await installing;
   for (const [name, { run, ...files }] of Object.entries(projects)) {
-    const folder = join(base, name.replaceAll(/\W+/g, '-').toLowerCase());
-    mkdirSync(folder);
-    for (const [file, text] of Object.entries(files))
-      writeFileSync(join(folder, file), `${text}\n`);
+    const folder = create(base, name, files);
     for (const [command, ...args] of run) check(`${name}: ${command}`, command, args, folder);
   }
   for (const archive of archives) {
     const path = join(built, archive);
     check(`publint ${archive}`, 'publint', [path, '--strict'], base);
-    // Bundlers copy the files of these threads. Programs import neither them nor `internal`.
-    check(
-      `attw ${archive}`,
-      'attw',
-      [path, '--exclude-entrypoints', 'heartbeat-thread', 'node-thread', 'internal'],
-      base,
-    );
+    // Only `open` loads this file.
+    check(`attw ${archive}`, 'attw', [path, '--exclude-entrypoints', 'node-thread'], base);
   }
+}
+
+function checkSetups(setups) {
+  for (const [name, { run, ...files }] of setups) {
+    const folder = create(temporary, name, files);
+    for (const command of run) check(`${name}: ${command}`, 'sh', ['-c', command], folder);
+  }
+}
+
+const chosen = process.argv.slice(2);
+try {
+  if (chosen.length === 0) {
+    await checkShared();
+    checkSetups(Object.entries(quickSetups));
+  } else if (chosen.includes('--long')) checkSetups(Object.entries(slowSetups));
+  else checkSetups(chosen.map((name) => [name, quickSetups[name] ?? slowSetups[name]]));
 } finally {
-  rmSync(base, { recursive: true, force: true });
+  rmSync(temporary, { recursive: true, force: true });
 }
 process.exitCode = failed === 0 ? 0 : 1;

@@ -10,7 +10,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 
 /** The folders of the packages for npm. Private packages have no version. */
-const published = ['proto', 'client', 'client/postgres', 'server'];
+const published = ['client', 'server'];
 
 /** Python (PEP 440) and Maven have their own spellings for versions that precede a release. */
 const forPython = (version) => version.replace('-dev', '.dev0').replace('-rc.', 'rc');

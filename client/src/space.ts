@@ -475,7 +475,7 @@ export class Space {
     tag: Tag,
     definition: Omit<Definition, 'fields'> & { readonly fields: Types },
     options?: CallOptions,
-  ): Promise<TupleType<Tag, FieldValues<Types>>>;
+  ): Promise<TupleType<Tag, FieldValues<Types>, FieldValues<Types, 'input'>>>;
   define(
     tag: string | number | readonly (string | number)[],
     definition: Definition,

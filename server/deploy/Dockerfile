@@ -12,16 +12,14 @@ FROM ${NODE_IMAGE} AS build
 ARG COMMIT=
 WORKDIR /source
 COPY . .
-# The same packages that are published, with the dependencies that the lock file names.
-RUN npm ci && COMMIT=$COMMIT npm run packages \
-  && mkdir /tuplet && cd build/packages && cp -r proto client server /tuplet
-WORKDIR /tuplet
-RUN cp /source/package.json /source/package-lock.json /source/LICENSE . \
-  && npm ci --omit=dev --ignore-scripts -w @tuplet/proto -w @tuplet/client -w tuplet
+# The same package that is published, with the binaries of koffi that the lock file names.
+RUN npm ci && COMMIT=$COMMIT npm run packages && cp -r build/packages/server /tuplet \
+  && mkdir /tuplet/node_modules && cp -r node_modules/@koromix /tuplet/node_modules \
+  && chmod +x /tuplet/lib/main.mjs
 
 FROM ${NODE_IMAGE}
 COPY --from=build /tuplet /opt/tuplet
-RUN ln -s /opt/tuplet/server/bin/tuplet.js /usr/local/bin/tuplet \
+RUN ln -s /opt/tuplet/lib/main.mjs /usr/local/bin/tuplet \
   && mkdir /data && chown 1000:1000 /data
 # Options of `tuplet serve`. More of them can be set in the same way. The server does not start without
 # certificates and access control, or TUPLET_INSECURE=true.

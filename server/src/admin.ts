@@ -1,2 +1,2 @@
-/** `tuplet/admin`: the same as `@tuplet/client/admin`, for programs that depend only on `tuplet`. */
+/** `tuplet/admin`: the types of `client.admin`, and `createToken`. */
 export * from '@tuplet/client/admin';

@@ -1,10 +1,12 @@
 import { readFileSync } from 'node:fs';
+import { pathToFileURL } from 'node:url';
+import { installedRequire } from './node/system/installation.ts';
 
 /** The version of this package and the commit of its source, if known: `1.0.0+8c55528a`. */
 export const version: string = readVersion();
 
 function readVersion(): string {
-  const file = new URL('package.json', import.meta.resolve('tuplet/package.json'));
+  const file = pathToFileURL(installedRequire().resolve('tuplet/package.json'));
   const about = JSON.parse(readFileSync(file, 'utf8')) as {
     readonly version: string;
     /** Only in published packages. */

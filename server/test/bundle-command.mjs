@@ -21,8 +21,6 @@ await build({
   bundle: true,
   splitting: true,
   logLevel: 'warning',
-  // A bundle would hide the exports of the first two, and the binary of the third.
-  external: ['pino', 'yaml', 'koffi'],
   plugins: [{ name: 'folders of packages', setup: keepFolders }],
   // Other packages are CommonJS modules, and call `require`.
   banner: {

@@ -136,7 +136,7 @@ export const suites = {
     ],
   },
   packages: {
-    about: 'the published packages in new projects, and @tuplet/postgres with a database',
+    about: 'the published packages in new projects, and tuplet/postgres with a database',
     needs: ['Python', 'PostgreSQL'],
     steps: [
       'npm ci --prefix client/packages && node client/packages/build.mjs',
@@ -186,6 +186,7 @@ export const suites = {
       ava('server/dist/test/layout'),
       'TEST_SETUP=one-partition ava server/dist/test/conformance/conformance.test.js',
       'TEST_SETUP=churning ava server/dist/test/conformance/conformance.test.js',
+      'npm run -s packages && node client/packages/check.mjs --long',
       `${torture} --damage 200`,
       `${fuzz} --minutes 30`,
       `${fuzz} --hostile`,

@@ -5,14 +5,14 @@
  *
  * Start it several times, and kill some of the processes: each order is still shipped once.
  */
-import { connect, metaOf, t } from '@tuplet/client';
-import { pump, writeBehind } from '@tuplet/postgres';
+
 import pg from 'pg';
+import { metaOf, open, t } from 'tuplet';
+import { pump, writeBehind } from 'tuplet/postgres';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 const database = new pg.Pool(); // reads PGHOST, PGDATABASE, PGUSER and PGPASSWORD
-await using client = await connect(TUPLET_SERVER, { name: 'shop' });
-const space = client.space('default');
+await using space = await open(TUPLET_SERVER, { name: 'shop' });
 
 // Stores each order together with its job: both, or neither.
 const shop = await database.connect();

@@ -7,7 +7,7 @@ import { decodeValue, limits, Timestamp } from '@tuplet/proto';
 import { checked, valueBytes } from '../calls/request-fields.ts';
 import { errorFor } from '../error.ts';
 import { Naming, namingOf } from '../tuples/naming.ts';
-import { fromStored, type Value } from '../tuples/value.ts';
+import { fromStored, isRecord, type Value } from '../tuples/value.ts';
 
 const date = 'tuplet/date';
 const bigint = 'tuplet/bigint';
@@ -67,12 +67,6 @@ function wrapped(value: unknown, depth: number): unknown {
       'keys that begin with tuplet/ are reserved in the result of a step',
     );
   return mapValues(value, inner);
-}
-
-/** Whether a value is a plain object of any realm. */
-function isRecord(value: unknown): value is Record<string, unknown> {
-  if (typeof value !== 'object' || value === null) return false;
-  return Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
 }
 
 function mapValues(record: Record<string, unknown>, map: (value: unknown) => unknown): object {

@@ -4,6 +4,7 @@ import { identityOfValue } from '@tuplet/proto';
 import { type Checks, callChecks, checkedFunction } from '../calls/options.ts';
 import { clientClosed } from '../engine/reasons.ts';
 import { metaOf } from '../tuples/answers.ts';
+import { mismatchOf } from '../tuples/naming.ts';
 import { toStored, type Writable } from '../tuples/value.ts';
 import type { EventKind, SyncKind } from './event.ts';
 import type { Subscription } from './notify.ts';
@@ -89,7 +90,7 @@ export function followedView<Tuple, Key>(
       byId.set(id, tuple);
     }
     // Compare contents: a claim changes only the revision.
-    if (isComplete && onChange && !isDeepStrictEqual(tuple, old)) onChange(tuple, old);
+    if (isComplete && onChange && !isSame(tuple, old)) onChange(tuple, old);
   }
 
   async function follow(onComplete: () => void): Promise<void> {
@@ -132,6 +133,11 @@ export function followedView<Tuple, Key>(
       [Symbol.iterator]: () => byId.values(),
     };
   });
+}
+
+/** A field that does not fit its schema throws when it is compared. */
+function isSame(one: unknown, other: unknown): boolean {
+  return !mismatchOf(one) && !mismatchOf(other) && isDeepStrictEqual(one, other);
 }
 
 function idOf(tuple: unknown): number {

@@ -23,6 +23,7 @@ import {
 } from '../calls/options.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { Naming } from '../tuples/naming.ts';
+import { isSchema } from '../tuples/schema.ts';
 import type { FieldDefinition, FieldTypes } from '../tuples/tuple-type.ts';
 import { fromStored, toStored, type Value, type Writable } from '../tuples/value.ts';
 
@@ -38,6 +39,8 @@ export interface Definition {
    * The names and kinds of the fields after the tag, such as `{ id: t.int, note: t.nullable(t.string) }`, or a list that
    * `definitions` has returned. The server then rejects tuples, keys and templates that contradict them with
    * FIELD_MISMATCH. A higher version can add nullable fields at the end.
+   *
+   * A field can also have a synchronous Standard Schema, such as `z.email()`. The SDK runs it at each write and read.
    */
   readonly fields?: FieldTypes | readonly FieldDefinition[];
   /** The field that identifies a record or groups jobs, or a list of up to 8 fields. */
@@ -91,6 +94,8 @@ function checkRate(name: string, rate: string): void {
 
 const definitionChecks: Checks<Definition> = {
   fields: (name, fields: object) => {
+    if (isSchema(fields))
+      rejectOption(name, 'one schema', 'a schema for each field, such as schema.shape in Zod');
     const isListed =
       Array.isArray(fields) && fields.every((each) => kindNames.includes(each?.kind));
     if (!isListed && (typeof fields !== 'object' || fields === null || Array.isArray(fields)))
@@ -125,8 +130,8 @@ export function define(
   options: CallOptions | undefined,
 ): Promise<unknown> {
   checkOptions(definition ?? null, definitionChecks, 'definition');
-  const { fields } = definition;
-  const naming = fields && new Naming([tag as Value].flat()[0] as Value, fields);
+  const { fields, key = [] } = definition;
+  const naming = fields && new Naming([tag as Value].flat()[0] as Value, fields, [key].flat());
   const message = toDefinitionMessage(tag as Writable, definition, naming?.definitions);
   return calls.send('define', { definition: message }, options, ({ newer }) => {
     if (newer !== null) warnOfNewer(calls.spaceName, toTagDefinition(newer));

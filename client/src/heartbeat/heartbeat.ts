@@ -1,12 +1,16 @@
 /** The main thread's side of the heartbeat thread, and the messages between the two. */
 import { clearTimeout, setTimeout } from 'node:timers';
-import type { WorkerOptions } from 'node:worker_threads';
-// biome-ignore lint/style/useNodejsImportProtocol: webpack only finds the thread's file with this name
-import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from 'worker_threads';
+import {
+  MessageChannel,
+  type MessagePort,
+  receiveMessageOnPort,
+  type Worker,
+} from 'node:worker_threads';
 import type { Lease } from '../engine/engine.ts';
 import { messageOf } from '../error.ts';
 import { jumpMs, sharedMs } from '../grpc/clock.ts';
 import type { Security } from '../grpc/security.ts';
+import { startThread } from './start-thread.ts';
 
 /** How often the two threads check each other, in ms. Shorter if the lease is under 10 s. */
 const heartbeatTickMs = 1_000;
@@ -45,14 +49,6 @@ export interface Renewal {
   readonly endsAtMs: number;
   /** The shared clock stops while the machine sleeps, but the lease does not. */
   readonly endsAtWallMs: number;
-}
-
-/** Runs `heartbeat-thread.ts`. */
-export function startThread(options: WorkerOptions): Worker {
-  // Bundlers recognize this expression. A CommonJS bundle has no import.meta.url.
-  return import.meta.url === undefined
-    ? new Worker(`${__dirname}/heartbeat-thread.js`, options)
-    : new Worker(new URL('./heartbeat-thread.js', import.meta.url), options);
 }
 
 /** Functions of the client that the heartbeat thread uses. */
@@ -171,7 +167,7 @@ export class HeartbeatThread {
   #failed(error: unknown): void {
     void this.close();
     process.emitWarning(
-      `cannot keep claims while a handler blocks the event loop: ${messageOf(error)}. If you use a bundler, see "Bundlers" in the README of @tuplet/client`,
+      `cannot keep claims while a handler blocks the event loop: ${messageOf(error)}`,
       'TupletWarning',
     );
   }

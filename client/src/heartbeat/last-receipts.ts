@@ -6,9 +6,9 @@ import type { AcknowledgeRequest } from '@tuplet/proto/contract';
 import type { UnconfirmedListener } from '../calls/call.ts';
 import { sharedMs } from '../grpc/clock.ts';
 import type { Security } from '../grpc/security.ts';
-import { startThread } from './heartbeat.ts';
+import { startThread } from './start-thread.ts';
 
-/** The thread needs about 200 ms to start. It never does if a bundle lacks its file. */
+/** The thread usually needs about 200 ms to start. */
 const startMsMax = 2_000;
 /** After that, the exit waits this many ms for the servers. */
 const confirmMsMax = 1_500;

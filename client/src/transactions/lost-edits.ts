@@ -1,6 +1,6 @@
 /** Finds a habit from ORMs: a transaction assigns to a field of a tuple that it has read, and does not put it. */
 import { isDeepStrictEqual } from 'node:util';
-import { firstField } from '../tuples/naming.ts';
+import { firstField, mismatchOf } from '../tuples/naming.ts';
 import { warnOnce } from '../warn-once.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -14,7 +14,7 @@ export class LostEdits {
 
   onRead(tuples: readonly unknown[]): void {
     for (const tuple of tuples as readonly (Fields | undefined)[])
-      if (tuple !== undefined) this.#copies.set(tuple, copyOf(tuple));
+      if (tuple !== undefined) this.#copies.set(tuple, mismatchOf(tuple) ? tuple : copyOf(tuple));
   }
 
   onWritten(tuple: unknown): void {
@@ -34,6 +34,7 @@ export class LostEdits {
   /** This is not an error, because the program may have changed the object for its own use. */
   warn(): void {
     for (const [tuple, copy] of this.#copies) {
+      if (mismatchOf(tuple)) continue;
       const name = Object.keys(tuple).find((each) => !isSame(tuple[each], copy[each]));
       if (name === undefined) continue;
       const tag = firstField(tuple);

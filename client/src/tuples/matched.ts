@@ -38,8 +38,8 @@ export interface Names {
   readonly names: readonly string[];
   /** Returns a tuple with named fields. */
   convert(values: readonly Value[]): object;
-  /** Throws if a list or record does not fit the field at this position. */
-  checkContents(position: number, value: never): void;
+  /** What to store for a value of the field at this position. Throws if it does not fit. */
+  checked(position: number, value: Writable): Writable;
   /** Throws the error for an unknown name. */
   rejectName(name: string): never;
 }

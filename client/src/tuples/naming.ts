@@ -2,10 +2,11 @@
 import { isDate } from 'node:util/types';
 import { encodeTemplate, encodeTuple, Kind, kindNames, mostSimilar } from '@tuplet/proto';
 import { type Method, thrown } from '../calls/caller.ts';
-import { rejectOption, shown } from '../calls/options.ts';
-import { errorFor } from '../error.ts';
+import { type Field, rejectOption, shown } from '../calls/options.ts';
+import { errorFor, TupletError } from '../error.ts';
 import { newMark } from './mark.ts';
 import { type Convert, Matcher, type Names, Nullable, Union } from './matched.ts';
+import { FieldSchema, isSchema } from './schema.ts';
 import { type Converter, t, tupleTest } from './template.ts';
 import type { FieldDefinition, FieldTypes, TupleType } from './tuple-type.ts';
 import { toStored, type Value, type Writable } from './value.ts';
@@ -17,10 +18,12 @@ interface NamedField {
   readonly convert?: Convert | undefined;
   /** Checks the contents of a list or record, which the server does not know. */
   readonly hasContents?: (tuple: Uint8Array) => boolean;
+  readonly schema?: FieldSchema;
 }
 
 /** Maps each `TupleType` and each of its tuples to their Naming. */
 const namings = newMark<Naming>();
+const mismatches = newMark<TupletError>();
 
 /**
  * The property with the fields that a newer program has added (semantics 7.17). A spread copies it, so an older program
@@ -38,6 +41,11 @@ export function namingOf(target: unknown): Naming | undefined {
   return typeof target === 'string' || Array.isArray(target) ? undefined : namings.get(target);
 }
 
+/** Why a tuple did not fit the schemas of its fields when it was read. Undefined if it did. */
+export function mismatchOf(tuple: unknown): TupletError | undefined {
+  return mismatches.get(tuple);
+}
+
 /** The first field of a tuple, or the tag of one with named fields. */
 export function firstField(tuple: unknown): unknown {
   return namingOf(tuple)?.tag ?? (tuple as readonly unknown[])[0];
@@ -50,7 +58,11 @@ export class Naming implements Converter, Names {
   readonly #fields: readonly NamedField[];
 
   /** Throws if a type cannot be that of a field. */
-  constructor(tag: Value, types: FieldTypes | readonly FieldDefinition[]) {
+  constructor(
+    tag: Value,
+    types: FieldTypes | readonly FieldDefinition[],
+    key: readonly Field[] = [],
+  ) {
     // In an object literal, this name sets the prototype, so the server would not see the field.
     const prototype: unknown = Object.getPrototypeOf(types);
     if (prototype instanceof Matcher || prototype instanceof Nullable) {
@@ -59,9 +71,16 @@ export class Naming implements Converter, Names {
       throw errorFor('REQUEST_INVALID', message, { field: 'fields' });
     }
     this.tag = tag;
+    const inKey = new Set(key.map((field) => String(field).split('.')[0]));
     this.#fields = Array.isArray(types)
       ? types.map((definition) => ({ definition }))
-      : Object.entries(types).map(([name, type]) => namedField(name, type));
+      : Object.entries(types).map(([name, type], at) => {
+          if (!isSchema(type)) return namedField(name, type);
+          const schema = new FieldSchema(type, name, tag);
+          // A key can have a default, but the server needs its value.
+          const nullable = schema.isOptional() && !inKey.has(name) && !inKey.has(`${at + 1}`);
+          return { definition: { name, kind: 'any', ...(nullable && { nullable }) }, schema };
+        });
     this.definitions = this.#fields.map(({ definition }) => definition);
     this.names = this.definitions.map(({ name }) => name);
   }
@@ -81,9 +100,10 @@ export class Naming implements Converter, Names {
   /** Names the fields of a stored tuple. An older one can have fewer, and a newer one more. */
   convert(values: readonly Value[]): Fields {
     const tuple: Fields = {};
-    for (const [at, { definition, convert }] of this.#fields.entries()) {
+    for (const [at, { definition, convert, schema }] of this.#fields.entries()) {
       const value = values[at + 1] ?? null;
-      tuple[definition.name] = convert && value !== null ? convert(value) : value;
+      if (schema !== undefined) readField(tuple, definition.name, schema, value);
+      else tuple[definition.name] = convert && value !== null ? convert(value) : value;
     }
     const arity = this.names.length + 1;
     if (values.length > arity) tuple[newerFields] = { naming: this, values: values.slice(arity) };
@@ -93,16 +113,17 @@ export class Naming implements Converter, Names {
 
   /** The list for a tuple of this type. The program can have changed it. */
   toList(tuple: unknown): readonly Writable[] {
-    const values = this.#valuesOf(tuple);
-    for (const [at, value] of values.entries()) this.checkContents(at + 1, value);
+    const values = this.#valuesOf(tuple).map((value, at) => this.checked(at + 1, value));
     return [this.tag, ...values, ...(this.#newerFieldsOf(tuple)?.values ?? [])];
   }
 
-  /** Checks a value for the field at a position, from 1. The server checks only its kind. */
-  checkContents(position: number, value: Writable): void {
-    const { definition, hasContents } = this.#fields[position - 1] ?? {};
+  /** What to store for a value of the field at a position, from 1. The server checks only its kind. */
+  checked(position: number, value: Writable): Writable {
+    const { definition, hasContents, schema } = this.#fields[position - 1] ?? {};
+    if (schema !== undefined) return schema.write(value);
     if (definition && hasContents && value !== null && !hasContents(encodeTuple([toStored(value)])))
       this.#reject(definition.name, `does not match its type, got ${shown(value)}`);
+    return value;
   }
 
   /** They belong only to the same version of the same tag. */
@@ -123,8 +144,11 @@ export class Naming implements Converter, Names {
     if (Array.isArray(given) && given[0] === this.tag) return this.convert(given);
     const values = this.#valuesOf(given);
     const tuple: Fields = {};
-    for (const [at, name] of this.names.entries())
-      tuple[name] = isDate(values[at]) ? toStored(values[at]) : values[at];
+    for (const [at, { definition, schema }] of this.#fields.entries()) {
+      const value = values[at];
+      if (schema !== undefined) tuple[definition.name] = schema.parse(value);
+      else tuple[definition.name] = isDate(value) ? toStored(value) : value;
+    }
     const newer = this.#newerFieldsOf(given);
     if (newer !== undefined) tuple[newerFields] = newer;
     namings.set(tuple, this);
@@ -151,8 +175,9 @@ export class Naming implements Converter, Names {
 
   #valuesOf(given: unknown): readonly Writable[] {
     const fields = this.#withKnownNames(given);
-    return this.definitions.map(({ name, nullable }) => {
+    return this.#fields.map(({ definition: { name, nullable }, schema }) => {
       const value = Object.hasOwn(fields, name) ? fields[name] : undefined;
+      if (schema !== undefined) return value as Writable;
       if (value === undefined && !nullable)
         this.#reject(name, 'is missing; pass all fields, and await a tuple before you spread it');
       return (value ?? null) as Writable;
@@ -183,6 +208,24 @@ export class Naming implements Converter, Names {
   }
 }
 
+/**
+ * If the stored value does not fit, the field throws when the program uses it. Rejecting the call would lose a taken tuple,
+ * and hide the other results.
+ */
+function readField(tuple: Fields, name: string, schema: FieldSchema, stored: Value): void {
+  try {
+    tuple[name] = schema.read(stored);
+  } catch (cause) {
+    const error = TupletError.from(cause);
+    if (mismatchOf(tuple) === undefined) mismatches.set(tuple, error);
+    const get = (): never => {
+      throw thrown(error, get);
+    };
+    const set = (value: unknown) => Object.defineProperty(tuple, name, { value, writable: true });
+    Object.defineProperty(tuple, name, { get, set, enumerable: true, configurable: true });
+  }
+}
+
 function guarded<Result>(method: Method, body: () => Result): Result {
   try {
     return body();
@@ -196,7 +239,7 @@ function namedField(name: string, type: unknown): NamedField {
   const matcher: unknown = type instanceof Nullable ? type.matcher : type;
   const kind = matcher instanceof Matcher ? kindOf(matcher) : undefined;
   if (!(matcher instanceof Matcher) || kind === undefined) {
-    const message = `field ${name} needs a kind such as t.int, t.string or t.oneOf('a', 'b') with one argument for each string; it cannot have ranges or other conditions`;
+    const message = `field ${name} needs a kind such as t.int, t.string or t.oneOf('a', 'b') with one argument for each string; for ranges or other conditions, use a schema such as z.int().min(0)`;
     throw errorFor('REQUEST_INVALID', message, { field: 'fields' });
   }
   const { spec, convert } = matcher;

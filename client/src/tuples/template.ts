@@ -37,6 +37,7 @@ import {
   type SameFamily,
   Union,
 } from './matched.ts';
+import { isSchema } from './schema.ts';
 import { toStored, type Value, type Writable } from './value.ts';
 
 /** A template for `read`, `take` and other calls. */
@@ -89,6 +90,7 @@ function matcherOf(field: Matcher<unknown> | Writable): Matcher<unknown> {
   if (field === undefined || field instanceof Union || field instanceof Rest) rejectField(field);
   if (field instanceof Nullable)
     rejectTemplate('t.nullable is for definitions; in a template, use null or t.any');
+  if (isSchema(field)) rejectSchema();
   const number = field instanceof Float ? field.value : field;
   const convert =
     typeof number === 'bigint'
@@ -108,6 +110,12 @@ function rejectField(field: Union<unknown> | Rest | undefined): never {
         ? 't.rest can only be the last field of a template or of t.list'
         : 't.union and t.prefer combine whole templates; use t.oneOf for alternative values';
   throw new EncodeError({ reason: 'VALUE_INVALID', field: '', message });
+}
+
+function rejectSchema(): never {
+  const message =
+    "a schema can only be the type of a whole named field, such as define('user', { fields: { email: z.email() } })";
+  throw errorFor('TEMPLATE_INVALID', message, { field: 'template' });
 }
 
 /** An element of a list or record that needs a conversion. */
@@ -233,7 +241,7 @@ export class PreparedTemplate implements Converter {
 /** Creates the matchers of templates. A plain value in a template matches fields that equal it. */
 export const t: Matchers = {
   any: new Matcher<unknown>({ kind: 'any' }),
-  as: () => new Matcher({ kind: 'any' }),
+  as: (...given: unknown[]) => (given.length > 0 ? rejectSchema() : new Matcher({ kind: 'any' })),
   null: formal<null>(Kind.NULL),
   bool: formal<boolean>(Kind.BOOL),
   int: new Matcher<number>({
@@ -299,7 +307,7 @@ function unionOf<Tuple>(alternatives: readonly Template[], prefersFirst: boolean
 export interface Matchers {
   /** Any value. */
   readonly any: Matcher<unknown>;
-  /** Any value, with this type in results: `t.as<Job>()`. The type is not checked at run time. */
+  /** Any value, with this type in results: `t.as<Job>()`. Nothing checks the type: for that, name the field and give it a schema. */
   as<Type>(): Matcher<Type>;
   /** Only null. */
   readonly null: Matcher<null>;

@@ -1,13 +1,17 @@
 /** The types of tuples with named fields. `Space.define` infers them, and naming.ts implements them. */
 import type { KindName, Timestamp } from '@tuplet/proto';
 import type { Matcher, Nullable, Union } from './matched.ts';
+import type { StandardSchema } from './schema.ts';
 import type { Writable } from './value.ts';
 
 /**
  * The fields after the tag, in their order. Each is `t.bool`, `t.int`, `t.bigint`, `t.number`, `t.string`, `t.bytes`,
  * `t.timestamp`, `t.any`, `t.oneOf` with strings, or the matcher of a list or record. `t.nullable` also allows null.
+ * A field can also have a Standard Schema.
  */
-export type FieldTypes = Readonly<Record<string, Matcher<unknown> | Nullable<unknown>>>;
+export type FieldTypes = Readonly<
+  Record<string, Matcher<unknown> | Nullable<unknown> | StandardSchema>
+>;
 
 /** A named field, as the server stores it. */
 export interface FieldDefinition {
@@ -28,13 +32,15 @@ export declare class Named<Tag = unknown> {
 /** A tuple as an object with a property for each field. */
 export type NamedTuple<Tag, Fields> = Fields & Named<Tag>;
 
-/** The types in which these fields are read. */
-export type FieldValues<Types> = {
+/** The types in which these fields are read. With `input`, schemas contribute the types that they accept. */
+export type FieldValues<Types, Side extends 'input' | 'output' = 'output'> = {
   -readonly [Name in keyof Types]: Types[Name] extends Nullable<infer Type>
     ? Type | null
     : Types[Name] extends Matcher<infer Type>
       ? Type
-      : never;
+      : Types[Name] extends StandardSchema
+        ? NonNullable<Types[Name]['~standard']['types']>[Side]
+        : never;
 };
 
 /** The types in which a field can be written. */
@@ -47,11 +53,11 @@ type Given<Type> = Type extends Timestamp
       : Type;
 
 type NullableNames<Fields> = {
-  [Name in keyof Fields]: unknown extends Fields[Name]
+  [Name in keyof Fields]-?: unknown extends Fields[Name]
     ? never
-    : null extends Fields[Name]
-      ? Name
-      : never;
+    : [Extract<Fields[Name], null | undefined>] extends [never]
+      ? never
+      : Name;
 }[keyof Fields];
 
 /** The argument of a `TupleType`. */
@@ -79,12 +85,12 @@ export type Conditions<Fields> = {
  * const { id } = await space.take(Seat.where({ state: 'free' }), { orderBy: 'price' });
  * ```
  */
-export interface TupleType<Tag = unknown, Fields = Record<string, unknown>> {
+export interface TupleType<Tag = unknown, Fields = Record<string, unknown>, Input = Fields> {
   /**
    * Returns a tuple with these fields, or with those of a tuple that is a list. A nullable field that is left out
-   * becomes null. Throws FIELD_MISMATCH if a name is unknown or missing. The server checks the kinds.
+   * becomes null. Throws FIELD_MISMATCH if a name is unknown or missing, or if a schema rejects a value. The server checks the kinds.
    */
-  (fields: GivenFields<Fields> | readonly unknown[]): NamedTuple<Tag, Fields>;
+  (fields: GivenFields<Input> | readonly unknown[]): NamedTuple<Tag, Fields>;
   /** Returns a template for the tuples whose fields have these values or matchers. Its matches have named fields. */
   where(conditions?: Conditions<Fields>): Union<NamedTuple<Tag, Fields>>;
   /** Whether a tuple has this type. Use it for the matches of `t.union` and `t.prefer`. */

@@ -97,6 +97,12 @@ function rejectInstance(value: object): void {
   reject(`cannot store an instance of ${name}; ${fix}`);
 }
 
+/** Whether a value is a plain object of any realm. */
+export function isRecord(value: unknown): value is Record<string, unknown> {
+  if (typeof value !== 'object' || value === null) return false;
+  return Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
+}
+
 /** Converts the fields of a tuple for @tuplet/proto. Returns the same array if nothing changes. */
 export function toStoredFields(fields: readonly Writable[]): readonly StoredValue[] {
   // Without this check, a string would count as a list of its characters.

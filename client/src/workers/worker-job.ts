@@ -18,7 +18,7 @@ import type { Suspension } from '../claims/suspension.ts';
 import { messageOf, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { tagOf } from '../tracing/traces.ts';
-import { firstField } from '../tuples/naming.ts';
+import { firstField, mismatchOf } from '../tuples/naming.ts';
 import type { ResumingStream } from './resuming-stream.ts';
 import type { WorkerOptions } from './worker-options.ts';
 
@@ -145,6 +145,13 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
       await this.claim.extend((options.claimTimeoutMs ?? 0) + roomPollMs);
       await pause(roomPollMs, closing);
     }
+  }
+
+  /** Fails the job for good if it does not fit the schemas of its fields. `onDead` must still be able to clean up. */
+  failIfInvalid(): void {
+    const mismatch = mismatchOf(this.claim.tuple);
+    if (mismatch !== undefined && this.claim.ending === undefined)
+      void this.#fail(new Failure(mismatch.message, { retry: false }), true);
   }
 
   /** Settles like `work`, which calls `handler`, or resolves when the job begins to wait. */

@@ -289,7 +289,9 @@ export class StreamWorker implements Worker {
 
   /** Never rejects. */
   async #work(run: Run): Promise<void> {
-    for (const job of run.jobs) if (job.claim.interruption !== undefined) giveBack(job);
+    for (const job of run.jobs)
+      if (job.claim.interruption !== undefined) giveBack(job);
+      else job.failIfInvalid();
     const jobs = run.jobs.filter(({ claim }) => !claim.isSettled);
     const { traces } = this.#source.space.calls;
     const isBatch = this.#options.batch !== undefined;

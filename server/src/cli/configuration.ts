@@ -78,7 +78,7 @@ export class Configuration {
 
   /** Formats the options that were read last as a file for `--config`, with the source of each. */
   async text(): Promise<string> {
-    const { Document, isScalar } = await import('yaml');
+    const { Document, isScalar } = (await import('yaml')).default;
     const document = new Document({});
     for (const option of this.#command.options) {
       const name = option.name();
@@ -118,7 +118,7 @@ export class Configuration {
   }
 
   async #fileOf(path: string): Promise<Settings> {
-    const { parse } = await import('yaml');
+    const { parse } = (await import('yaml')).default;
     let content: unknown;
     try {
       content = parse(readFileSync(path, 'utf8')) ?? {};

@@ -32,7 +32,8 @@ export async function openLog({
   readonly recent?: RecentLog | undefined;
 }): Promise<Logger> {
   // Loaded here, so that the other commands start faster.
-  const { destination, pino, stdSerializers, stdTimeFunctions } = await import('pino');
+  const { default: pino } = await import('pino');
+  const { destination, stdSerializers, stdTimeFunctions } = pino;
   const output = destination({ fd: 2, sync: true, maxLength: logBufferBytesMax });
   // Continue if the disk is full or the terminal was closed.
   output.on('error', () => undefined);

@@ -113,7 +113,7 @@ function watch(load: NodeJS.Require, input: WatchdogInput): void {
   function end(): void {
     process.kill(process.pid, 'SIGKILL');
     // Process 1 of a container ignores its own SIGKILL.
-    const koffi = load('node:module').createRequire(moduleUrl)('koffi');
+    const koffi = load('node:module').createRequire(moduleUrl)('#koffi');
     koffi.load(null).func('void _exit(int code)')(exitCode);
   }
 }

@@ -7,6 +7,7 @@ import { Worker } from 'node:worker_threads';
 import { type Client, TupletError } from '@tuplet/client';
 import { setProgram } from '@tuplet/client/internal';
 import { isServed, socketOwner } from '../node/system/folder-socket.ts';
+import { installedRequire } from '../node/system/installation.ts';
 import { replaced } from '../node/system/pinned-folder.ts';
 import { ProgramLock } from '../node/system/program-locks.ts';
 import type { ThreadInput, ThreadReport } from './node-thread.ts';
@@ -120,19 +121,15 @@ export class EmbeddedNode {
   }
 
   #startThread(): RunningThread {
-    const options = {
+    // Do not load modules that the program preloads, such as instrumentation. Only Yarn's resolver is needed.
+    const preloads = 'pnp' in process.versions ? {} : { NODE_OPTIONS: '' };
+    const worker = new Worker(threadFile(), {
       name: 'tuplet-node',
       workerData: this.#input,
-      // Do not load modules that the program preloads, such as instrumentation.
       execArgv: [],
       // Otherwise, grpc-js prints headers that it cannot read.
-      env: { ...process.env, GRPC_VERBOSITY: 'NONE', NODE_OPTIONS: '' },
-    };
-    // Bundlers recognize this expression. A CommonJS bundle has no import.meta.url.
-    const worker =
-      import.meta.url === undefined
-        ? new Worker(`${__dirname}/node-thread.js`, options)
-        : new Worker(new URL('./node-thread.js', import.meta.url), options);
+      env: { ...process.env, GRPC_VERBOSITY: 'NONE', ...preloads },
+    });
     const exit = new Promise((resolve) => worker.once('exit', resolve)).then(() => {
       this.#thread = undefined;
     });
@@ -155,6 +152,14 @@ export class EmbeddedNode {
     });
     this.#thread = { worker, started, exit };
     return this.#thread;
+  }
+}
+
+function threadFile(): string {
+  try {
+    return installedRequire().resolve('tuplet/node-thread');
+  } catch (error) {
+    throw unavailable((error as Error).message);
   }
 }
 

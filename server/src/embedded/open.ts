@@ -67,8 +67,7 @@ export async function open(
   const node =
     folder === undefined ? undefined : embed({ folder, memoryBytes, ignoreLongOutage }, options);
   try {
-    // `connect` needs grpc-js, which can load while the node starts.
-    await Promise.all([node?.ensure(), import('@grpc/grpc-js')]);
+    await node?.ensure();
     let connected: Client | undefined;
     const close = async (): Promise<void> => {
       await connected?.close();

@@ -1,8 +1,12 @@
 /** Shows that the run of the contract on three nodes is not vacuous. */
 import { mock } from 'node:test';
 import test from 'ava';
+import {
+  startTestNode,
+  type TestNode,
+  type TestNodeOptions,
+} from '../../src/lifecycle/test-node.ts';
 import { PeerLinks } from '../../src/node/links/peer-links.ts';
-import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
 import { splitTag } from '../contract/house.ts';
 import { failing } from '../contract/setups.ts';
 import { startThreeNodes } from '../contract/three-nodes.ts';

@@ -2,8 +2,8 @@ import { type FinishedJob, t as f, type Space, type TupletError } from '@tuplet/
 import type { HistoryOptions } from '@tuplet/client/internal';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
+import type { TestNode } from '../../src/lifecycle/test-node.ts';
 import type { MemoryDisk } from '../../src/node/system/memory-disk.ts';
-import type { TestNode } from '../../src/testing.ts';
 import { failureOf } from '../gateway/client.ts';
 import { startSecured } from '../gateway/secured.ts';
 import { runCommand } from '../process/command.ts';

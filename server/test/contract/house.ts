@@ -7,7 +7,11 @@ import { type Client, type ConnectOptions, connect, t as formal, type Space } fr
 import * as contract from '@tuplet/proto/contract';
 import type { ExecutionContext } from 'ava';
 import { present } from '../../src/base/assert.ts';
-import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
+import {
+  startTestNode,
+  type TestNode,
+  type TestNodeOptions,
+} from '../../src/lifecycle/test-node.ts';
 import { BareClient, methods } from '../gateway/client.ts';
 import { waitForTurn } from '../gateway/turn.ts';
 import { initialPartitions, setup } from '../setup.ts';

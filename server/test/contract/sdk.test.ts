@@ -9,7 +9,7 @@ import {
   TupletError,
 } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
-import { startTestNode, type TestNode } from '../../src/testing.ts';
+import { startTestNode, type TestNode } from '../../src/lifecycle/test-node.ts';
 import { waitForTurn } from '../gateway/turn.ts';
 import { startServer } from './setups.ts';
 

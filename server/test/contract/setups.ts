@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import { tickMs } from '../../src/base/limits.ts';
 import { type NodeOptions, type RunningNode, startNode } from '../../src/lifecycle/node.ts';
-import type { HandClock, TestedServer, TestNode } from '../../src/testing.ts';
+import type { HandClock, TestedServer, TestNode } from '../../src/lifecycle/test-node.ts';
 import { type Churned, churned } from '../layout/churn.ts';
 import { setup } from '../setup.ts';
 import { startThreeNodes } from './three-nodes.ts';

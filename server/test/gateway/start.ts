@@ -1,5 +1,9 @@
 import type { ExecutionContext } from 'ava';
-import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
+import {
+  startTestNode,
+  type TestNode,
+  type TestNodeOptions,
+} from '../../src/lifecycle/test-node.ts';
 import { BareClient } from './client.ts';
 import { waitForTurn } from './turn.ts';
 

@@ -21,7 +21,7 @@ function check(title: string, page: string, body: string, output: string): void 
     if (setup === 'churning') await waitForTurn(t);
     const node = await startRealTimeNode();
     t.teardown(() => node.close());
-    const code = `import { connect, Failure, TupletError, t } from '@tuplet/client';
+    const code = `import { connect, Failure, TupletError, t } from 'tuplet';
       await using client = await connect('tuplet://localhost:7447');
       const print = (value: unknown) => console.log(JSON.stringify(value));
       ${body}`;

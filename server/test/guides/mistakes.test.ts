@@ -121,7 +121,7 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
   },
 };
 
-const introduction = `import { connect, t } from '@tuplet/client';
+const introduction = `import { connect, t } from 'tuplet';
 const url = process.env.TUPLET_SERVER;
 const client = await connect(url);
 const space = client.space('default');

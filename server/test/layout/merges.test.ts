@@ -6,7 +6,7 @@ import { decodeTuple, encodeValue } from '@tuplet/proto';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { startNode } from '../../src/lifecycle/node.ts';
-import { startTestNode, type TestNode } from '../../src/testing.ts';
+import { startTestNode, type TestNode } from '../../src/lifecycle/test-node.ts';
 import {
   advanceUntil,
   BareSession,

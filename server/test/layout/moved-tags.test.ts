@@ -9,7 +9,7 @@ import { present } from '../../src/base/assert.ts';
 import type { PartitionId, Slot } from '../../src/base/ids.ts';
 import { routingOf } from '../../src/core/cluster/space-checks.ts';
 import { type RunningNode, startNode } from '../../src/lifecycle/node.ts';
-import { startTestNode } from '../../src/testing.ts';
+import { startTestNode } from '../../src/lifecycle/test-node.ts';
 import { advanceUntil, type House, jobs, startHouse } from '../contract/house.ts';
 import { runCommand } from '../process/command.ts';
 import { ServerProcess } from '../process/server-process.ts';

@@ -11,7 +11,7 @@ import {
 import * as contract from '@tuplet/proto/contract';
 import { TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
-import { startTestNode } from '../../src/testing.ts';
+import { startTestNode } from '../../src/lifecycle/test-node.ts';
 import { countOf, type House, jobs, splitTag, startHouse } from '../contract/house.ts';
 import { methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';

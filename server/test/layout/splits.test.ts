@@ -5,8 +5,8 @@ import { templateBytes } from '@tuplet/client/internal';
 import { encodeTuple, encodeValue, idBase, partitionOfId } from '@tuplet/proto';
 import { AdminService, SessionService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
+import type { TestNodeOptions } from '../../src/lifecycle/test-node.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
-import type { TestNodeOptions } from '../../src/testing.ts';
 import {
   advanceUntil,
   BareSession,

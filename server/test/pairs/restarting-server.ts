@@ -9,7 +9,11 @@ import { openBackup } from '../../src/cli/backup/open-backup.ts';
 import { readCluster } from '../../src/cli/backup/read-cluster.ts';
 import { writeBackup } from '../../src/cli/backup/write-backup.ts';
 import { type NodeOptions, startNode } from '../../src/lifecycle/node.ts';
-import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
+import {
+  startTestNode,
+  type TestNode,
+  type TestNodeOptions,
+} from '../../src/lifecycle/test-node.ts';
 
 /** Large tuples move to files at once. Frequent erasing makes snapshots, which a restart then reads. */
 const options = { partitions: 2, largeMemoryBytes: 1, eraseMs: 60_000 } satisfies NodeOptions;

@@ -131,7 +131,7 @@ export class ProgramRun implements Deeds {
   }
 
   /** An object whose methods are calls of the program, except for `others`. */
-  #watched<Target extends object>(target: Target, others: Record<string, Call> = {}): Target {
+  #watched<Target extends object>(target: Target, others: Record<string, unknown> = {}): Target {
     const get = (_: unknown, key: string): unknown => {
       if (Object.hasOwn(others, key)) return others[key];
       const value = Reflect.get(target, key, target);
@@ -146,22 +146,21 @@ export class ProgramRun implements Deeds {
     typeof value === 'function' ? this.#mortal(value as Call) : value;
 
   /** All programs of a process share a client, because connecting takes more time than they do. */
-  readonly #connect = async (): Promise<sdk.Client> => {
+  readonly #open = async (): Promise<sdk.Space> => {
     const { prefix } = this.#part;
     const client = this.#client;
     const { admin } = client;
     const create: Call = (name, ...rest) =>
       this.#call('createSpace', () => (admin.createSpace as Call)(`${prefix}${name}`, ...rest));
     const close = (): Promise<void> => (this.#isDead ? never : Promise.resolve());
-    return {
-      admin: this.#watched(admin, { createSpace: create }),
-      space: (name: string) => this.#space(client.space(`${prefix}${name}`)),
-      close,
-      [Symbol.asyncDispose]: close,
-    } as unknown as sdk.Client;
+    const closing = { close, [Symbol.asyncDispose]: close };
+    const space = (name: string, extras?: object) =>
+      this.#space(client.space(`${prefix}${name}`), extras);
+    const own = { admin: this.#watched(admin, { createSpace: create }), space, ...closing };
+    return space('default', { client: own, ...closing });
   };
 
-  #space(space: sdk.Space): sdk.Space {
+  #space(space: sdk.Space, extras?: object): sdk.Space {
     const claim: Call = async (...args) =>
       this.#watched((await this.#call('claim', () => (space.claim as Call)(...args))) as sdk.Claim);
     const worker: Call = (template, handler, options) => {
@@ -183,7 +182,7 @@ export class ProgramRun implements Deeds {
         key === Symbol.asyncIterator ? each : Reflect.get(events, key, events);
       return new Proxy(events, { get });
     };
-    return this.#watched(space, { claim, worker, notify });
+    return this.#watched(space, { claim, worker, notify, ...extras });
   }
 
   /** A function that a worker calls. Its last argument is a claim. */
@@ -198,7 +197,7 @@ export class ProgramRun implements Deeds {
   /** What the program gets for `import`. */
   readonly #required = (name: string): unknown => {
     const modules: Record<string, unknown> = {
-      '@tuplet/client': { ...sdk, connect: this.#connect },
+      tuplet: { ...sdk, open: this.#open },
       'node:fs/promises': this.#watched({ ...files }, { writeFile: this.#writeFile }),
       'node:timers/promises': {
         setTimeout: (ms: number, ...others: []) => pause(ms / haste, ...others),

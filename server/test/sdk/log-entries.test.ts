@@ -1,7 +1,7 @@
 /** How many log entries a short program costs. Each is a write to the disks of a majority of replicas. */
 import { type Client, connect, t as m, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
-import { startTestNode } from '../../src/testing.ts';
+import { startTestNode } from '../../src/lifecycle/test-node.ts';
 
 interface Cost {
   /** Log entries of all 16 partitions until the program has its result. */

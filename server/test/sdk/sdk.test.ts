@@ -12,7 +12,11 @@ import {
   type Worker,
 } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
-import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
+import {
+  startTestNode,
+  type TestNode,
+  type TestNodeOptions,
+} from '../../src/lifecycle/test-node.ts';
 
 interface House {
   readonly node: TestNode;

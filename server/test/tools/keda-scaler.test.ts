@@ -5,7 +5,7 @@ import { parseTemplate } from '@tuplet/tools/language/language';
 import { type ScalerOptions, startScaler } from '@tuplet/tools/scaler/keda-scaler';
 import test, { type ExecutionContext } from 'ava';
 import protobuf from 'protobufjs';
-import { startTestNode } from '../../src/testing.ts';
+import { startTestNode } from '../../src/lifecycle/test-node.ts';
 import { Authority } from '../transport/authority.ts';
 
 const { root } = protobuf.parse(`

@@ -15,7 +15,7 @@ import { printable } from '@tuplet/tools/terminal';
 import { valueFromJson, valueToJson } from '@tuplet/tools/value-json';
 import test from 'ava';
 import fc from 'fast-check';
-import { startTestNode } from '../../src/testing.ts';
+import { startTestNode } from '../../src/lifecycle/test-node.ts';
 
 test('the language has words, numbers, quoted texts, keywords, bytes, instants, lists and records', (t) => {
   t.deepEqual(parseTuple('job,42,"two words",2.5,true,null'), [

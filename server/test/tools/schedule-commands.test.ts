@@ -1,6 +1,6 @@
 import test from 'ava';
 import { tupletProgram } from '../../src/cli/program.ts';
-import { startTestNode } from '../../src/testing.ts';
+import { startTestNode } from '../../src/lifecycle/test-node.ts';
 
 test('`schedule` creates, pauses, resumes, runs and removes a schedule', async (t) => {
   const node = await startTestNode();

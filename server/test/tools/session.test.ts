@@ -2,7 +2,7 @@ import { mock } from 'node:test';
 import { timerMsMax } from '@tuplet/proto';
 import { type ClientOptions, connectTimeoutOf, run } from '@tuplet/tools/client-command';
 import test from 'ava';
-import { startTestNode } from '../../src/testing.ts';
+import { startTestNode } from '../../src/lifecycle/test-node.ts';
 
 test('Ctrl-C ends a command at once, unless it can stop cleanly', async (t) => {
   const node = await startTestNode();

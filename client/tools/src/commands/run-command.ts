@@ -28,7 +28,7 @@ const memoryBytesMin = 32_000_000;
 
 const help = `
 Each function that the file exports is a unit. It gets the space and the client, and starts workers:
-  import { t } from '@tuplet/client';
+  import { t } from 'tuplet';
   export const squares = (space) => space.worker(['square', t.int], ([, n]) => [['squared', n, n * n]]);
 
 Each unit has processes of its own. --min and --max apply to each unit. A process that is no longer

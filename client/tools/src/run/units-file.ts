@@ -1,5 +1,4 @@
 /** Loads the file of `tuplet run`, and the copy of the SDK that this file uses. */
-import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { basename } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -41,24 +40,20 @@ export async function loadUnits(file: string, names: readonly string[]): Promise
     );
   return {
     units: new Map([...all].filter(([name]) => names.length === 0 || names.includes(name))),
-    sdk: await sdkOf(require, commonJs !== undefined),
+    sdk: await sdkOf(require),
   };
 }
 
-/**
- * A client only accepts the matchers of its own copy of the SDK. The file may have another version
- * than this command, and each published version has one copy for `import` and one for `require`.
- */
-async function sdkOf(require: NodeJS.Require, isCommonJs: boolean): Promise<typeof sdk> {
-  let manifest: string;
-  try {
-    manifest = require.resolve('@tuplet/client/package.json');
-  } catch {
-    // The file needs no matchers, and its project has no SDK.
-    return await import('@tuplet/client');
-  }
-  if (isCommonJs) return require('@tuplet/client');
-  const main = JSON.parse(readFileSync(manifest, 'utf8')).exports['.'];
-  // In a checkout, there is only one copy.
-  return await import(new URL((main.import ?? main).default, pathToFileURL(manifest)).href);
+/** A client only accepts the matchers of its own SDK, and the file may have another version than this command. */
+async function sdkOf(require: NodeJS.Require): Promise<typeof sdk> {
+  const isInstalled = (name: string): boolean => {
+    try {
+      return Boolean(require.resolve(name));
+    } catch {
+      return false;
+    }
+  };
+  const name = ['@tuplet/client', 'tuplet'].find(isInstalled);
+  // Without an SDK in its project, the file uses no matchers.
+  return name === undefined ? await import('@tuplet/client') : require(name);
 }

@@ -16,10 +16,18 @@ const lineLengthMax = 2_000;
 const endPollMs = 20;
 
 const importable: Readonly<Record<string, object>> = {
-  '@tuplet/client': client,
+  tuplet: { ...client, open },
   'tuplet/testing': testing,
   'node:timers/promises': moduleNamed('node:timers/promises'),
 };
+
+/** A browser has no folders, so each location stands for the playground's cluster. */
+async function open(_location: string, options?: client.ConnectOptions): Promise<client.Space> {
+  const connected = await client.connect('tuplet://localhost:7447', options);
+  const close = () => connected.close();
+  const extras = { client: connected, close, [Symbol.asyncDispose]: close };
+  return Object.assign(connected.space('default'), extras);
+}
 
 function load(name: string): object {
   const found = importable[name];

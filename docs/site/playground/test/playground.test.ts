@@ -122,7 +122,7 @@ test('an edited program loses no job when its leader is killed, and then all nod
 });
 
 /** Calls the space while a transaction is open, but not from its function. */
-const besideTransaction = `import { connect } from '@tuplet/client';
+const besideTransaction = `import { connect } from 'tuplet';
 const client = await connect('tuplet://localhost:7447');
 const space = client.space('default');
 await new Promise((begun) => space.transact(() => new Promise(() => begun())));
@@ -145,7 +145,7 @@ test('the programs of Getting started run, and mistakes do not break the page', 
   await page.getByText('again').nth(10).waitFor();
   await button(page, 'Stop').click();
   await page.getByText('Stopped.').waitFor();
-  await start(page, "import { t } from '@tuplet/client';\nawait 1;\nt.nothing();");
+  await start(page, "import { t } from 'tuplet';\nawait 1;\nt.nothing();");
   t.deepEqual(await ended(page), ['Line 3: TypeError: t.nothing is not a function']);
   t.is(await page.locator('.line.failed').textContent(), 't.nothing();');
   await start(page, '\nconst a = ;');

@@ -1,6 +1,6 @@
 /** Calls functions of the C library that Node.js does not offer, with the package koffi. */
-import { createRequire } from 'node:module';
 import { promisify } from 'node:util';
+import { installedRequire } from './installation.ts';
 
 /** The part of koffi's interface that is used here. */
 interface Koffi {
@@ -15,7 +15,7 @@ interface KoffiFunction {
 
 /** Not an import, because a server in memory needs no native code. */
 function loadKoffi(): Koffi {
-  return createRequire(import.meta.resolve('koffi'))('koffi') as Koffi;
+  return installedRequire()('#koffi') as Koffi;
 }
 
 /**

@@ -5,7 +5,7 @@ import { methods } from '../../../../test/gateway/client.ts';
 import { healthOf } from '../../../../test/gateway/health.ts';
 import { start } from '../../../../test/gateway/start.ts';
 import { addressOf } from '../../../base/address.ts';
-import { startTestNode } from '../../../testing.ts';
+import { startTestNode } from '../../../lifecycle/test-node.ts';
 
 test('health checks work for the node and for each service', async (t) => {
   const { node } = await start(t);

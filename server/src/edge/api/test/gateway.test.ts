@@ -10,7 +10,11 @@ import {
   methods,
 } from '../../../../test/gateway/client.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
-import { startTestNode, type TestNode, type TestNodeOptions } from '../../../testing.ts';
+import {
+  startTestNode,
+  type TestNode,
+  type TestNodeOptions,
+} from '../../../lifecycle/test-node.ts';
 
 const sessions = contract.SessionService.methods;
 const admin = contract.AdminService.methods;

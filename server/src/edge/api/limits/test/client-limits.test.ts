@@ -3,7 +3,7 @@ import test from 'ava';
 import { BareClient, methods } from '../../../../../test/gateway/client.ts';
 import { startSecured } from '../../../../../test/gateway/secured.ts';
 import type { SessionId } from '../../../../base/ids.ts';
-import { startTestNode } from '../../../../testing.ts';
+import { startTestNode } from '../../../../lifecycle/test-node.ts';
 import { ClientLimits } from '../client-limits.ts';
 
 const { count } = methods;

@@ -1,0 +1,152 @@
+/** Checks the values of a named field with a validator such as Zod, Valibot or ArkType. */
+import { isDeepStrictEqual } from 'node:util';
+import { Timestamp } from '@tuplet/proto';
+import { errorFor, messageOf, type TupletError } from '../error.ts';
+import { fromStored, isRecord, toStored, type Writable } from './value.ts';
+
+/** The part of version 1 of https://standardschema.dev that the SDK uses. */
+export interface StandardSchema<Input = unknown, Output = Input> {
+  readonly '~standard': {
+    readonly version: 1;
+    readonly validate: (value: unknown) => Result<Output> | Promise<Result<Output>>;
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
+  };
+}
+
+type Result<Output = unknown> =
+  | { readonly value: Output; readonly issues?: undefined }
+  | { readonly issues: readonly Issue[] };
+
+interface Issue {
+  readonly message: string;
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
+
+type Entries = Record<PropertyKey, unknown>;
+
+/**
+ * The property of a record with the stored entries that its schema has removed. A newer program may have added them. A
+ * spread copies it, so an older program passes them on.
+ */
+const unknownEntries: unique symbol = Symbol('unknown entries');
+
+export function isSchema(value: unknown): value is StandardSchema {
+  return typeof (value as Partial<StandardSchema>)?.['~standard']?.validate === 'function';
+}
+
+/** The schema of one field. Its methods throw FIELD_MISMATCH with the path of the first issue. */
+export class FieldSchema {
+  readonly #schema: StandardSchema;
+  readonly #name: string;
+  readonly #tag: string;
+
+  constructor(schema: StandardSchema, name: string, tag: unknown) {
+    this.#schema = schema;
+    this.#name = name;
+    this.#tag = JSON.stringify(tag);
+  }
+
+  /** Whether the field can be null, or be left out. */
+  isOptional(): boolean {
+    return this.#validate(undefined).issues === undefined;
+  }
+
+  /** The schema's output for a value of the program. */
+  parse(given: unknown): unknown {
+    return withEntries(given, this.#stableOutput(given), (record) => ({
+      ...(unknownEntries in record && { [unknownEntries]: record[unknownEntries] }),
+    }));
+  }
+
+  /** What to store for a value of the program. */
+  write(given: unknown): Writable {
+    const output = this.#stableOutput(given) ?? null;
+    return withEntries(given, output, (record) => record[unknownEntries] as Entries) as Writable;
+  }
+
+  /** The schema's output for a stored value. */
+  read(stored: unknown): unknown {
+    const input = withDates(stored);
+    const output = this.#output(input, 'has a stored value that no longer fits its schema');
+    return withEntries(input, output, (record, known) => {
+      const removed = Object.entries(record).filter(([key]) => !Object.hasOwn(known, key));
+      return removed.length > 0 ? { [unknownEntries]: Object.fromEntries(removed) } : undefined;
+    });
+  }
+
+  /** Each read runs the schema again. So it must accept its own output, and must not change it a second time. */
+  #stableOutput(given: unknown): unknown {
+    const output = this.#output(given, 'does not fit its schema');
+    const stored = readBack(output);
+    const unstable = 'cannot be stored, because its schema would';
+    const again = this.#output(stored, `${unstable} reject it at the next read`);
+    if (isDeepStrictEqual(readBack(again), stored)) return output;
+    const issues = [{ message: 'move the transformation out of the schema' }];
+    throw this.#mismatch(`${unstable} change it at each read`, issues, given);
+  }
+
+  #output(value: unknown, problem: string): unknown {
+    const result = this.#validate(value);
+    if (result.issues !== undefined) throw this.#mismatch(problem, result.issues, value);
+    return result.value;
+  }
+
+  /** A tuple stores a missing value as null, so the schema can accept either. */
+  #validate(value: unknown): Result {
+    const result = this.#run(value);
+    if (result.issues === undefined || (value !== null && value !== undefined)) return result;
+    const other = this.#run(value === null ? undefined : null);
+    return other.issues === undefined ? other : result;
+  }
+
+  #run(value: unknown): Result {
+    let result: Result | Promise<Result>;
+    try {
+      result = this.#schema['~standard'].validate(value);
+    } catch (error) {
+      return { issues: [{ message: `it has thrown: ${messageOf(error)}` }] };
+    }
+    if (!('then' in result)) return result;
+    // Zod also returns a promise if a check throws.
+    result.catch(() => {});
+    return { issues: [{ message: 'it has thrown, or is asynchronous; use a synchronous schema' }] };
+  }
+
+  #mismatch(problem: string, issues: readonly Issue[], value: unknown): TupletError {
+    const { path = [], message } = issues[0] ?? {};
+    const keys = Array.from(path, (part) => (typeof part === 'object' ? part.key : part));
+    const steps = keys.map((key) => (typeof key === 'number' ? `[${key}]` : `.${String(key)}`));
+    const field = this.#name + steps.join('');
+    const text = `field ${field} of tag ${this.#tag} ${problem}: ${message}`;
+    return errorFor('FIELD_MISMATCH', text, { field, cause: { issues, value } });
+  }
+}
+
+/** A value as a schema gets it after it was stored. Throws EncodeError. */
+function readBack(value: unknown): unknown {
+  return withDates(fromStored(toStored((value ?? null) as Writable)));
+}
+
+/** Validators know only Date. */
+function withDates(value: unknown): unknown {
+  if (value instanceof Timestamp) return value.toDate();
+  if (Array.isArray(value)) return value.map(withDates);
+  if (!isRecord(value)) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, withDates(each)]));
+}
+
+/** Copies a schema's output. Each of its records gets the entries that `added` finds in the same record of the input. */
+function withEntries(
+  input: unknown,
+  output: unknown,
+  added: (input: Entries, output: Entries) => Entries | undefined,
+): unknown {
+  if (Array.isArray(input) && Array.isArray(output) && input.length === output.length)
+    return output.map((each, at) => withEntries(input[at], each, added));
+  if (!isRecord(input) || !isRecord(output)) return output;
+  const entries = Object.entries(output).map(([key, each]) => [
+    key,
+    withEntries(input[key], each, added),
+  ]);
+  return { ...added(input, output), ...Object.fromEntries(entries) };
+}

@@ -1,0 +1,17 @@
+/** Finds the installed package `tuplet`. A bundler can copy code out of it, but not the node's thread and its native library. */
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+
+/** Returns the package's own `require`. Throws if a bundle runs without the package. */
+export function installedRequire(): NodeJS.Require {
+  // A bundle may not know its own file.
+  for (const from of [import.meta.url, process.argv[1] ?? '', join(process.cwd(), 'program')])
+    try {
+      return createRequire(createRequire(from).resolve('tuplet/package.json'));
+    } catch {
+      // Try the next place.
+    }
+  throw new Error(
+    "a bundle needs the package tuplet to serve a folder; install it in a folder above the bundle, or add to next.config.js: outputFileTracingIncludes: { '/*': ['./node_modules/{tuplet,@koromix}/**'] }",
+  );
+}

@@ -1,0 +1,140 @@
+/** Named fields with a Standard Schema. */
+import { t as m, metaOf, type Space, TupletError } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import * as v from 'valibot';
+import { z } from 'zod';
+import { advanceUntil, startHouse } from './house.ts';
+
+const byId = { key: 'id', unique: true };
+const addresses = {
+  Zod: z.object({ zip: z.string().length(5), lines: z.array(z.string()) }),
+  Valibot: v.object({ zip: v.pipe(v.string(), v.length(5)), lines: v.array(v.string()) }),
+};
+const address = { zip: '53111', lines: ['Markt 1'] };
+
+function testWithSpace(
+  title: string,
+  body: (t: ExecutionContext, space: Space) => Promise<void>,
+): void {
+  test(`${title} [7.19]`, async (t) => {
+    const { space, node } = await startHouse(t);
+    await advanceUntil(node, body(t, space));
+  });
+}
+
+async function mismatchOf(t: ExecutionContext, call: () => unknown): Promise<TupletError> {
+  const error = await t.throwsAsync(async () => call(), { instanceOf: TupletError });
+  t.is(error.reason, 'FIELD_MISMATCH', error.message);
+  return error;
+}
+
+for (const [name, schema] of Object.entries(addresses)) {
+  const defineOrder = (space: Space) =>
+    space.define('order', { fields: { id: m.int, address: schema }, ...byId });
+
+  testWithSpace(`${name}: each kind of write names the invalid value`, async (t, space) => {
+    const Order = await defineOrder(space);
+    const bad = { ...address, lines: ['a', 2 as never] };
+    const changed = Object.assign(Order({ id: 1, address }), { address: bad });
+    await space.put(Order({ id: 1, address }));
+    const writes = [
+      () => space.write(Order({ id: 2, address: bad })),
+      () => space.put(changed),
+      () => space.transact((tx) => tx.put(changed)),
+      () => space.update(Order.where({ id: 1 }), { address: bad }),
+    ];
+    for (const write of writes) t.is((await mismatchOf(t, write)).field, 'address.lines[1]');
+    t.deepEqual(await space.readMany(['order', m.rest]), [['order', 1, address]]);
+  });
+
+  testWithSpace(`${name}: an older schema keeps the entries that it lacks`, async (t, space) => {
+    const Order = await defineOrder(space);
+    await space.put(['order', 1, { ...address, floor: 3 }]);
+    const order = await space.read(Order.where());
+    await space.put(Order({ ...order, address: { ...order.address, zip: '10115' } }));
+    t.deepEqual(await space.get('order', 1), ['order', 1, { ...address, zip: '10115', floor: 3 }]);
+  });
+
+  for (const batch of [undefined, 10])
+    testWithSpace(`${name}: an invalid job is dead, with batch ${batch}`, async (t, space) => {
+      const Order = await defineOrder(space);
+      await space.writeMany([['order', 1, { ...address, zip: 5 }], Order({ id: 2, address })]);
+      const ship = ({ id }: { id: number }) => [['ship', id]];
+      const onFailure = (): void => {};
+      const worker = batch
+        ? space.worker(Order.where(), (orders) => orders.map(ship), { batch, onFailure })
+        : space.worker(Order.where(), ship, { onFailure });
+      const dead = await space.read(Order.where(), { states: ['dead'] });
+      t.deepEqual(await space.take(['ship', m.int]), ['ship', 2]);
+      t.like(metaOf(dead), { failures: 1 });
+      t.regex(
+        metaOf(dead)?.job?.reasons[0] ?? '',
+        /^field address.zip of tag "order" has a stored/,
+      );
+      await worker.close();
+    });
+}
+
+testWithSpace('defaults, dates and missing values come back as they were', async (t, space) => {
+  const fields = {
+    id: z.int().default(7),
+    name: z.string().trim(),
+    at: z.object({ due: z.date() }),
+    note: z.string().optional(),
+    buyer: z.string().nullable().default(null),
+  };
+  const Order = await space.define('order', { fields, ...byId });
+  const at = { due: new Date(5) };
+  await space.put(Order({ name: ' ann ', at }));
+  const order = await space.read(Order.where({ name: 'ann' }));
+  t.deepEqual({ ...order }, { id: 7, name: 'ann', at, note: undefined, buyer: null });
+  t.is(order.at.due.getTime(), 5);
+  // @ts-expect-error: a wrong name
+  await mismatchOf(t, () => Order({ name: 'ann', at, nots: '' }));
+  // @ts-expect-error: a wrong kind
+  await mismatchOf(t, () => Order({ name: 1, at }));
+  // @ts-expect-error: a missing field
+  await mismatchOf(t, () => Order({ at }));
+});
+
+testWithSpace('an invalid stored value loses no tuple, and can be repaired', async (t, space) => {
+  const Stock = await space.define('stock', { fields: { id: m.int, left: z.int() }, ...byId });
+  await space.writeMany([1, 2].map((id) => ['stock', id, 'many']));
+  const changes: number[] = [];
+  const view = await space.view(Stock.where(), { onChange: () => changes.push(1) });
+  await space.transact(async (tx) => {
+    const stock = await tx.read(Stock.where({ id: 1 }));
+    tx.put(Object.assign(stock, { left: 4 }));
+  });
+  t.like(await space.get(Stock, 1), { left: 4 });
+  const taken = await space.take(Stock.where({ id: 2 }));
+  t.like((await mismatchOf(t, () => taken.left)).cause, { value: 'many' });
+  await mismatchOf(t, () => space.put(taken));
+  while (changes.length < 2) await Promise.race([view.done, space.count()]);
+  await view.close();
+});
+
+const unusable = {
+  'changes its output': [z.number().transform((n) => n * 100), /change it at each read/],
+  'rejects its output': [z.number().transform(String), /reject it at the next read/],
+  'is asynchronous': [z.number().refine(async () => true), /asynchronous/],
+  throws: [v.custom(() => JSON.parse('{')), /has thrown/],
+} as const;
+
+for (const [problem, [price, message]] of Object.entries(unusable))
+  testWithSpace(`a schema that ${problem} stores nothing`, async (t, space) => {
+    const Item = await space.define('item', { fields: { price } });
+    t.regex((await mismatchOf(t, () => space.write(Item({ price: 1 })))).message, message);
+  });
+
+testWithSpace('a schema is rejected where it would check nothing', async (t, space) => {
+  const schema = addresses.Valibot as never;
+  const calls = [
+    () => (m.as as (schema: unknown) => unknown)(schema),
+    () => m.listOf(schema),
+    () => space.count(['order', schema]),
+    () => space.define('order', { fields: schema }),
+    () => space.define('order', { fields: { address: m.nullable(schema) } }),
+  ];
+  for (const call of calls) await t.throwsAsync(async () => call(), { message: /schema/ });
+});
