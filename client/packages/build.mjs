@@ -206,9 +206,10 @@ async function writeTypes(sources, folder) {
   // The plugin drops the `type` of re-exports, so a program could import a class that is missing at run time.
   for (const [name, source] of sources) {
     const values = await import(pathToFileURL(`${source}.js`));
-    const marked = (list) =>
-      list.replace(/\w+ as (\w+)/g, (all, exported) => (exported in values ? all : `type ${all}`));
+    const mark = (part) => (part.split(' ').at(-1) in values ? part : `type ${part}`);
+    const markAll = (list) => list.split(', ').map(mark).join(', ');
     const file = join(folder, `${name}.d.ts`);
-    fs.writeFileSync(file, fs.readFileSync(file, 'utf8').replace(/^export \{.*\} from/gm, marked));
+    const text = fs.readFileSync(file, 'utf8');
+    fs.writeFileSync(file, text.replace(/(?<=^export \{ ).*(?= \})/gm, markAll));
   }
 }

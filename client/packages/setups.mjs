@@ -126,6 +126,7 @@ export const slowSetups = {
   },
   "Yarn with Plug'n'Play": {
     ...shop,
+    'package.json': '{ "type": "module" }',
     'yarn.lock': '',
     run: [
       `YARN_NPM_REGISTRY_SERVER=$(npm config get registry) ${npx('@yarnpkg/cli-dist', `yarn add ${archive}`)}`,

@@ -1,11 +1,11 @@
 /** Finds the installed package `tuplet`. A bundler can copy code out of it, but not the node's thread and its native library. */
 import { createRequire } from 'node:module';
-import { join } from 'node:path';
+import { resolve } from 'node:path';
 
 /** Returns the package's own `require`. Throws if a bundle runs without the package. */
 export function installedRequire(): NodeJS.Require {
-  // A bundle may not know its own file.
-  for (const from of [import.meta.url, process.argv[1] ?? '', join(process.cwd(), 'program')])
+  // A bundle may not know its own file. For `process.cwd()`, Next.js would trace the whole project.
+  for (const from of [import.meta.url, process.argv[1] ?? '', resolve('program')])
     try {
       return createRequire(createRequire(from).resolve('tuplet/package.json'));
     } catch {
