@@ -90,6 +90,30 @@ test('a tuple that the shell has split is rejected with the correct command', as
   done(t, await tuplet(space, 'write', 'stop'), /^written/);
 });
 
+test('a tag alone means all its tuples, and with a comma those with no other field', async (t) => {
+  const space = await spaceFor(t, 'tags');
+  await tuplet(space, 'write', 'order,1', 'order,2,eu', '"mail:send",1');
+  await tuplet(space, 'write', 'order');
+  done(t, await tuplet(space, 'jobs', 'order'), /^ready +3 /m);
+  done(t, await tuplet(space, 'count', '"mail:send"'), '1');
+  done(t, await tuplet(space, 'read', '--all', 'order,'), 'order');
+  done(t, await tuplet(space, 'take', 'order'), 'order,1');
+  const folder = mkdtempSync(join(tmpdir(), 'tuplet-tags-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  const exported = await tuplet(space, 'export', join(folder, 'file'), 'order', '--only', space);
+  t.regex(exported.out, /^2 tuples/);
+});
+
+test('a command that removes all matches rejects a tag alone', async (t) => {
+  const space = await spaceFor(t, 'lone-tags');
+  await tuplet(space, 'write', 'order,1');
+  await tuplet(space, 'write', 'order');
+  for (const command of [['delete'], ['cancel'], ['history', '--remove']])
+    failed(t, await tuplet(space, ...command, 'order'), 2, /pass 'order,\.\.\.' .* or 'order,' /);
+  done(t, await tuplet(space, 'delete', 'order,'), '1');
+  done(t, await tuplet(space, 'read', '--all'), 'order,1');
+});
+
 test('control characters in data are escaped on the terminal', async (t) => {
   const space = await spaceFor(t, 'terminal');
   const client = await connect(`tuplet://${server.address}`);

@@ -13,7 +13,7 @@ import { parseCount, parseDuration, parseTime } from '../duration.ts';
 import { exitCodes, UsageError } from '../exit.ts';
 import { testOf } from '../jobs/failures.ts';
 import { type Action, changeEach, isCancellable, readAll, type Version } from '../jobs/find.ts';
-import { templateIn } from '../language/named.ts';
+import { rejectLoneTag, templateIn } from '../language/named.ts';
 import { tupleStates } from '../output.ts';
 import { agrees, say, unaskedMax } from '../terminal.ts';
 import { parseValue } from './key-commands.ts';
@@ -48,11 +48,11 @@ export function addChangeCommands(program: Command): void {
 A tuple is dead after too many failures, or if its worker says that a retry would not help.
 \`tuplet jobs --by reason\` groups the failed tuples.
 ${examples(
-  "redrive 'thumbnail,...'",
-  "redrive 'pay,...' --failed-with 'connection reset' --since today --dry-run",
-  "redrive --limit 1 'thumbnail,...'       # only one of them",
-  "redrive 'order,...' --states waiting    # their handlers begin the waits again",
-  "redrive --space mail '...'              # the whole space",
+  'redrive thumbnail',
+  "redrive pay --failed-with 'connection reset' --since today --dry-run",
+  'redrive --limit 1 thumbnail       # only one of them',
+  'redrive order --states waiting    # their handlers begin the waits again',
+  "redrive --space mail '...'        # the whole space",
 )}`,
     );
   changeCommand(program, 'cancel', 'end jobs, and let workers undo their steps')
@@ -121,6 +121,7 @@ function changeCommand(program: Command, action: Action, description: string): C
           deleteByKey(session, command.args, options),
         );
       return run(options, async (session) => {
+        if (action !== 'redrive') rejectLoneTag(text);
         // The time limit applies to counting. Changing millions of jobs takes longer.
         const plan = await planOf(
           session,

@@ -60,7 +60,7 @@ none) and shows which conditions they fail, closest match first.
 Fields are counted from 0: the tag is field 0.
 ${examples(
   "explain 'job,?int,eu'",
-  "explain 'player,...' --order-by 2 --descending",
+  'explain player --order-by 2 --descending',
   `explain --space mail 'mail,"5"'    # shows that the tuples have the number 5`,
 )}`,
     )

@@ -15,7 +15,7 @@ import { exitCodes, UsageError } from '../exit.ts';
 import { finishedSteps, resultText } from '../jobs/progress.ts';
 import { formatTuple } from '../language/format.ts';
 import { LanguageError, parseTuple } from '../language/language.ts';
-import { templateIn } from '../language/named.ts';
+import { rejectLoneTag, templateIn } from '../language/named.ts';
 import { instant, shortened, table } from '../output.ts';
 import { agrees, printed, say, unaskedMax } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
@@ -83,6 +83,7 @@ ${examples(
             throw new UsageError(
               "--remove needs a template or a condition; '...' matches all jobs",
             );
+          if (text !== undefined) rejectLoneTag(text);
           return await removeJobs(session, search, options);
         }
         const shown: FinishedJob[] = [];

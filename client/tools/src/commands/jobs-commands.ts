@@ -81,10 +81,10 @@ OLDEST is the time since the oldest tuple was written. If there are many tuples,
 are checked: "3h+" means that there may be older ones.
 ${examples(
   'jobs',
-  "jobs 'thumbnail,...'",
+  'jobs thumbnail',
   'jobs --by reason --since 12h    # numbers and ids in reasons are shown as #',
   'jobs -o json | jq .states.dead.count',
-  "read --states dead --limit 10 -o json 'thumbnail,...'    # with the last five reasons",
+  'read --states dead --limit 10 -o json thumbnail    # with the last five reasons',
 )}`,
     )
     .action(

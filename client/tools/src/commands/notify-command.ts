@@ -66,12 +66,12 @@ export function addNotifyCommand(program: Command): void {
       `
 Servers keep events for 10 minutes by default (\`tuplet serve --event-age\`).
 ${examples(
-  "notify 'job,...'",
+  'notify job',
   "notify --past 'job,4711,...'    # what has happened to this job?",
-  "notify --all 'price,...'        # existing tuples, then changes",
-  "notify --name audit 'order,...' # resume where the last run stopped",
+  'notify --all price              # existing tuples, then changes',
+  'notify --name audit order       # resume where the last run stopped',
   'notify -k taken,returned -o json',
-  "notify -k failed,dead 'job,...'",
+  'notify -k failed,dead job',
 )}`,
     )
     .action(

@@ -41,6 +41,7 @@ Templates:  * any   ?int a kind   >=2 <5 1..9 ranges   ^pre prefix   a|b one of 
             ... more fields may follow   [..] {k: ..} inside lists and records   ; or else
             []?int a list of ints   contains[a,b] a list with a and b
             ...null like ..., but missing fields count as null
+Tags:       job   all tuples with this tag, like job,...   job,   those with no other field
 Names:      seat,id:1,price:30,state:free   seat,price:<50   (see \`tuplet define --fields\`)
 Kinds:      ${kindNames.join(', ')};
             640.0 is a float: ?int does not match it. ?float and ?number match both 640.0 and 640`;
@@ -128,8 +129,8 @@ function addFind(program: Command, name: 'read' | 'take', description: string): 
       'after',
       examples(
         `${name} 'job,?int,*,>=2,^pre,a|b'`,
-        `${name} --wait 5s 'job,...'`,
-        `${name} 'player,...' --order-by 2 --descending --limit 10`,
+        `${name} --wait 5s job`,
+        `${name} player --order-by 2 --descending --limit 10`,
       ),
     )
     .addHelpText('after', languageHelp)
@@ -214,10 +215,7 @@ function addCount(program: Command): void {
   const description = 'count matching tuples, or all tuples';
   clientCommand(program, 'count [template]', description, { hasSpace: true })
     .addOption(statesOption())
-    .addHelpText(
-      'after',
-      examples('count', "count 'job,...'", "count --states claimed,dead 'job,...'"),
-    )
+    .addHelpText('after', examples('count', 'count job', 'count --states claimed,dead job'))
     .addHelpText('after', languageHelp)
     .action(
       withClient(async ({ space, show }, text: string | undefined, { states }: FindOptions) => {
@@ -233,7 +231,7 @@ function addSum(program: Command): void {
     .argument('<template>')
     .argument('<field>', 'such as price, 2 or 4.age; the tag is field 0', parseField)
     .addOption(statesOption())
-    .addHelpText('after', examples("sum 'player,...' 2", "sum 'order,*,eu,...' 3.price"))
+    .addHelpText('after', examples('sum player 2', "sum 'order,*,eu,...' 3.price"))
     .addHelpText('after', languageHelp)
     .action(
       withClient(async ({ space, show }, text: string, field: Field, { states }: FindOptions) => {

@@ -33,7 +33,7 @@ the same template share a line. If one keeps waiting when you expect a match, \`
 
 With access control, users need the read right in a space to see its shared things, the observe right to see
 its calls, and both to see their templates.
-${examples('waiting', "waiting --space lab 'gpus,...'", "waiting -o json | jq 'select(.oldestMs > 60000)'")}`,
+${examples('waiting', 'waiting --space lab gpus', "waiting -o json | jq 'select(.oldestMs > 60000)'")}`,
     )
     .action(
       withClient((session, text: string | undefined, { space }: ClientOptions) =>

@@ -78,9 +78,9 @@ this, run the worker in a container. Or have the downstream system reject stale 
 TUPLET_FENCING_TOKEN.
 ${examples(
   "work 'thumbnail,?string' --concurrency 4 -- ./resize.sh",
-  "work 'mail,...' --timeout 30s -- sh -c 'jq -r .tuple[1] | xargs ./send-mail'",
+  "work mail --timeout 30s -- sh -c 'jq -r .tuple[1] | xargs ./send-mail'",
   "work 'mail,urgent,...;mail,...' --prefer -- ./send-mail    # urgent mail first",
-  "work 'report,...' --exit-when-idle 10s -- ./report     # for cron",
+  'work report --exit-when-idle 10s -- ./report     # for cron',
   `work 'square,?int' --results -- jq -c '["squared", .tuple[1], .tuple[1] * .tuple[1]]'`,
 )}`;
 

@@ -29,6 +29,24 @@ const namedStart = new RegExp(
 /** A tag and a first name with the wrong sign, such as `seat,id=`. */
 const equalsStart = new RegExp(String.raw`^\s*([\w/-]+),\s*(${fieldNamePattern})=`, 'u');
 
+/** A word or a quoted text, and at most a comma. */
+const loneTag = /^([\p{L}\p{N}_/-]+(?:\.[\p{L}\p{N}_/-]+)*|"(?:[^"\\]|\\.)*")(,?)$/u;
+
+/** A tag alone means all its tuples: `order` is `order,...`. `order,` is the tuple with only that field. */
+export function expandTag(text: string): string {
+  const [, tag, comma] = loneTag.exec(text) ?? [];
+  if (tag === undefined) return text;
+  return comma ? tag : `${tag},...`;
+}
+
+/** For commands that remove all matches. In `tuplet delete user $id`, an empty variable leaves a tag alone. */
+export function rejectLoneTag(text: string): void {
+  if (loneTag.test(text) && !text.endsWith(','))
+    throw new UsageError(
+      `this command needs more than a tag: pass '${text},...' for all tuples with this tag, or '${text},' for those with no other field`,
+    );
+}
+
 /** Like `parseTuple`. A nullable field that is not named becomes null. */
 export async function tupleIn(space: Definitions, text: string): Promise<readonly Writable[]> {
   const scanner = new Scanner(text);
@@ -41,12 +59,13 @@ export async function tupleIn(space: Definitions, text: string): Promise<readonl
   return [tag, ...fields.map(({ name }) => given.get(name) ?? null)];
 }
 
-/** Like `parseTemplate`. A field that is not named can have any value. */
+/** Like `parseTemplate`, but see `expandTag`. A field that is not named can have any value. */
 export async function templateIn(
   space: Definitions,
-  text: string,
+  typed: string,
   prefersFirst = false,
 ): Promise<Template> {
+  const text = expandTag(typed);
   await rejectEqualsSign(space, text);
   if (!text.includes(':')) return parseTemplate(text, prefersFirst);
   const scanner = new Scanner(text);

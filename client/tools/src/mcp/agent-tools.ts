@@ -37,7 +37,7 @@ const [missesShown, missLength] = [5, 300];
 const template = z
   .string()
   .describe(
-    'Fields separated by commas, such as task,?int,*. Each is a value or a pattern: * anything, ?string ?int ?float ?bool a type, >=5 or 1..9 a range, ^pre a prefix, a|b one of these, contains[a,b] a list with a and b, !x anything else. A final ... allows additional fields: task,... Put a text in double quotes if it has spaces, commas or other signs, or looks like a number: city,"New York",*',
+    'Fields separated by commas, such as task,?int,*. Each is a value or a pattern: * anything, ?string ?int ?float ?bool a type, >=5 or 1..9 a range, ^pre a prefix, a|b one of these, contains[a,b] a list with a and b, !x anything else. A final ... allows additional fields: task,... A tag alone means the same. Put a text in double quotes if it has spaces, commas or other signs, or looks like a number: city,"New York",*',
   );
 /**
  * A field can have any type, but the schema names only some, each with a title. Gemini rejects all tools

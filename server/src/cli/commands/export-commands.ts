@@ -11,6 +11,7 @@ import {
 import { parseCount } from '@tuplet/tools/duration';
 import { exitCodes, UsageError } from '@tuplet/tools/exit';
 import { parseTemplate } from '@tuplet/tools/language/language';
+import { expandTag } from '@tuplet/tools/language/named';
 import { quoted } from '@tuplet/tools/language/quoted';
 import { say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
@@ -44,7 +45,7 @@ then the definitions and tuples of each partition, the oldest first. Values
 that JSON lacks are objects: {"$int": …}, {"$float": …}, {"$bytes": …}, {"$timestamp": …}. An import assigns
 new ids and revisions; \`tuplet backup\` keeps them. The name of the file ends in .part until the export is complete. If
 the command was killed, delete its .part file before you start another.
-${examples('export all.ndjson', "export orders.ndjson 'order,...' --only shop")}`,
+${examples('export all.ndjson', 'export orders.ndjson order --only shop')}`,
     )
     .action(
       withClient(async (session, path: string, text: string | undefined, { only }: Only) => {
@@ -61,7 +62,7 @@ ${examples('export all.ndjson', "export orders.ndjson 'order,...' --only shop")}
           signal,
           progress,
           onWarning: say,
-          template: text === undefined ? undefined : templateBytes(parseTemplate(text)),
+          template: text === undefined ? undefined : templateBytes(parseTemplate(expandTag(text))),
           onGroup: ({ group, tuples: more }, partitions) => {
             read += more;
             if (format === 'table') say(`partition ${group} of ${partitions}: ${read} tuples read`);
