@@ -413,6 +413,53 @@ test('job and jobs show that a job is being cancelled, and what it has begun', a
   done(t, await job(), /\ndeleted .* ago/);
 });
 
+test('`job` finds a job by its key, in any state and after its end', async (t) => {
+  await using client = await connect(`tuplet://${server.address}`);
+  await client.admin.createSpace('with-history', { keepDone: '1d' });
+  for (const name of ['with-history', await spaceFor(t, 'without-history')]) {
+    const space = client.space(name);
+    await space.define('order', { key: 2, unique: true });
+    await space.write(['order', 17, 18]);
+    const { id } = await space.write(['order', 'ann', 17]);
+    const claim = await space.claim(['order', 'ann', 17]);
+    const job = () => tuplet(name, 'job', 'order', '17');
+    done(t, await job(), new RegExp(`^order,ann,17  \\(id ${id}\\)\nclaimed by`));
+    await claim.complete();
+    done(
+      t,
+      await job(),
+      name === 'with-history' ? /Z {2}claimed .*\n.*Z {2}completed/ : /\ncompleted .* ago/,
+    );
+    failed(t, await tuplet(name, 'job', 'order', '19'), 3, /no job order,\*,19,\.\.\. in space/);
+  }
+  failed(t, await tuplet('default', 'job', 'order'), 2, /use `tuplet jobs TAG`/);
+});
+
+test('`job` takes keys of several fields, keys that jobs share, and tags without a key', async (t) => {
+  const name = await spaceFor(t, 'job-keys');
+  await using client = await connect(`tuplet://${server.address}`);
+  const space = client.space(name);
+  await space.define('stock', { key: ['2.city', 1, '2.shelf'], unique: true });
+  await space.define('hook', { key: 1, ordered: true });
+  await space.writeMany([
+    ['stock', 'apple', { city: 'bonn', shelf: 1 }],
+    ['stock', 'apple', { city: 'bonn', shelf: 2 }],
+    ['mail', 'ann', 1],
+    ['mail', 'ann', 2],
+    ...[1, 2, 3, 4, 5, 6].map((at) => ['hook', 'ann', at]),
+  ]);
+  const job = async (...args: string[]) => {
+    const { out, said } = await tuplet(name, 'job', ...args, '-o', 'json');
+    const lines = out.trim().split('\n');
+    return [...lines.map((line) => JSON.parse(line).tuple[2]), ...said];
+  };
+  t.deepEqual(await job('stock', 'bonn,apple,2'), [{ city: 'bonn', shelf: 2 }]);
+  failed(t, await tuplet(name, 'job', 'stock', 'bonn'), 2, /2\.city,1,2\.shelf: pass 3 values/);
+  t.deepEqual(await job('mail', 'ann'), [1, 2]);
+  t.deepEqual(await job('mail', 'ann,2'), [2]);
+  t.regex(String(await job('hook', 'ann')), /^1,2,3,4,5,tuplet: more jobs .* hook,ann,\.\.\. /);
+});
+
 test('failures are grouped by reason, and one group is retried', async (t) => {
   await using client = await connect(`tuplet://${server.address}`);
   await client.admin.createSpace('paying');

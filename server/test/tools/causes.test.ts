@@ -117,7 +117,7 @@ test('`tuplet job` tells the story of a job that waits, has failed, or is done',
     const found = await storyOf(client, jobs, id);
     return typeof found === 'object' ? found.text : '';
   };
-  t.regex(await story(), /^pay,17\nready, written .*\nNo worker waits for pay/);
+  t.regex(await story(), /^pay,17 +\(id \d+\)\nready, written .*\nNo worker waits for pay/);
   const claim = await jobs.claim(['pay', m.int]);
   await claim.step('charge', () => 'ch_1');
   await claim.fail('no receipt', { retry: false });
@@ -127,7 +127,7 @@ test('`tuplet job` tells the story of a job that waits, has failed, or is done',
   );
   await jobs.jobs.redrive(['pay', m.int]);
   await (await jobs.claim(['pay', m.int])).complete();
-  t.regex(await story(), /^pay,17\ncompleted \d+ \w+ ago/);
+  t.regex(await story(), /^pay,17 +\(id \d+\)\ncompleted \d+ \w+ ago/);
   t.is(await storyOf(client, jobs, id + 256), undefined);
 });
 

@@ -4,50 +4,116 @@ import {
   type FinishedJob,
   metaOf,
   type Space,
+  type Template,
   TupletError,
   t,
   type Writable,
 } from '@tuplet/client';
+import { templateBytes } from '@tuplet/client/internal';
 import type { Command } from 'commander';
-import { clientCommand, examples, withClient } from '../client-command.ts';
-import { ageText, parseCount } from '../duration.ts';
-import { exitCodes } from '../exit.ts';
+import { clientCommand, examples, type Session, withClient } from '../client-command.ts';
+import { ageText } from '../duration.ts';
+import { exitCodes, UsageError } from '../exit.ts';
+import { keyTemplate } from '../jobs/by-key.ts';
 import { type Cause, causeOfWait } from '../jobs/causes.ts';
-import { clientsOf, readById, writtenMsOf } from '../jobs/find.ts';
+import { clientsOf, readById, readSomeWith, writtenMsOf } from '../jobs/find.ts';
 import { idleWorkers, kindsOf } from '../jobs/kinds.ts';
 import { endingText, finishedSteps, inputText, resultText } from '../jobs/progress.ts';
 import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent.ts';
 import { placeOf } from '../jobs/wait-queues.ts';
 import { waitText } from '../jobs/wait-text.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
-import { instant, shortened, type Tuple, table, tupleJson } from '../output.ts';
+import { formatTemplate } from '../language/format-template.ts';
+import { quoted } from '../language/quoted.ts';
+import { instant, shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
 import { say } from '../terminal.ts';
 import { finishedJson, finishedStory } from './history-command.ts';
+import { parseValue } from './key-commands.ts';
+
+/** Maximum number of jobs to show for a key. */
+const storiesMax = 5;
 
 export function addJob(program: Command): void {
   clientCommand(program, 'job', 'show why a job is waiting, or how it ended', { hasSpace: true })
-    .argument('<id>', 'the id of its tuple', parseCount(1))
+    .argument('<id|tag>', 'the id of its tuple, or its tag')
+    .argument('[key]', 'its key; if the tag has no key, the first fields after the tag')
     .addHelpText(
       'after',
       `
+With a key, shows up to ${storiesMax} jobs: those in the space, or else the last finished ones.
+
 \`tuplet write\` prints the id of a new job, and \`tuplet read -o json\` the ids of matches. A space without a
 history (--keep-done) forgets a finished job after 10 minutes, or sooner if it is busy.
-${examples('job 17592186044417', 'job --space mail 17592186044417 -o json')}`,
+${examples(
+  'job order 17',
+  'job stock berlin,apple    # a key of two fields',
+  'job --space mail 17592186044417 -o json',
+)}`,
     )
     .action(
-      withClient(async ({ client, space, show }, id: number) => {
-        const story = await storyOf(client, space, id);
-        if (story === 'unknown') {
-          say(
-            `tuplet: job ${id} is not in space ${space.name} now, and the search for its end timed out; check the id and --space, or try again`,
-          );
-          return exitCodes.unavailable;
-        }
-        if (story !== undefined) show(story.json, story.text);
-        else say(`tuplet: no job ${id} in space ${space.name}; check the id and --space`);
-        return story === undefined ? exitCodes.nothing : exitCodes.ok;
+      withClient(async (session, first: string, key: string | undefined) => {
+        if (key !== undefined) return showByKey(session, first, key);
+        if (/^[1-9]\d*$/.test(first) && Number.isSafeInteger(Number(first)))
+          return showJobs(session, { ids: [Number(first)], isAll: true }, first, 'the id');
+        throw new UsageError(
+          `expected an id, or a tag and a key, got ${first}; for all jobs with a tag, use \`tuplet jobs TAG\``,
+        );
       }),
     );
+}
+
+/** `isAll`: the search has not timed out. */
+interface Found {
+  readonly ids: readonly number[];
+  readonly isAll: boolean;
+}
+
+async function showByKey(session: Session, tag: string, key: string): Promise<number> {
+  const { client, space } = session;
+  const template = await keyTemplate(space, parseValue(tag), parseValue(key));
+  const text = formatTemplate(templateBytes(template));
+  const found = await findJobs(client, space, template);
+  const code = await showJobs(session, found, text, 'the key');
+  if (found.ids.length > storiesMax)
+    say(
+      `tuplet: more jobs have this key; pass ${quoted(text)} to \`tuplet read --all\` or \`history\``,
+    );
+  return code;
+}
+
+/** The matches in the space. If there are none, the finished ones, newest first. */
+async function findJobs(client: Client, space: Space, template: Template): Promise<Found> {
+  const limit = storiesMax + 1;
+  const { tuples } = await readSomeWith(space, template, { states: tupleStates, limit });
+  const ids = tuples.map((tuple) => metaOf(tuple)?.id ?? 0);
+  if (ids.length === 0 && (await hasHistory(client, space)))
+    for await (const { id } of space.jobs.history(template, { limit })) ids.push(id);
+  if (ids.length > 0) return { ids, isAll: true };
+  const ended = recentEvents(space, template, { kinds: endKinds, test: () => true });
+  const { events, isAll } = await ended.catch(ifDenied({ events: [], isAll: true }));
+  return { ids: events.map(({ tuple }) => metaOf(tuple)?.id ?? 0).reverse(), isAll };
+}
+
+/** Returns the exit code. If there is no job, the message has its `name` and asks to check `what`. */
+async function showJobs(
+  { client, space, show }: Session,
+  { ids, isAll }: Found,
+  name: string,
+  what: string,
+): Promise<number> {
+  const shown = [...new Set(ids)].slice(0, storiesMax);
+  const answers = await Promise.all(shown.map((id) => storyOf(client, space, id)));
+  const stories = answers.filter((each) => typeof each === 'object');
+  for (const [at, { json, text }] of stories.entries()) show(json, at > 0 ? `\n${text}` : text);
+  if (stories.length > 0) return exitCodes.ok;
+  if (!isAll || answers.includes('unknown')) {
+    say(
+      `tuplet: job ${name} is not in space ${space.name} now, and the search for its end timed out; check ${what} and --space, or try again`,
+    );
+    return exitCodes.unavailable;
+  }
+  say(`tuplet: no job ${name} in space ${space.name}; check ${what} and --space`);
+  return exitCodes.nothing;
 }
 
 /**
@@ -77,7 +143,7 @@ export async function storyOf(
   const { reasons = [], begunSteps = [] } = job ?? {};
   const [steps, input] = [finishedSteps(job), inputText(job)];
   const parts = [
-    `${formatTuple(tuple as Writable[])}\n${status}`,
+    `${formatTuple(tuple as Writable[])}  (id ${id})\n${status}`,
     input !== undefined && `this run began with ${input}`,
     reasons.length > 0 &&
       table(
@@ -117,9 +183,13 @@ async function finishedJob(
   space: Space,
   id: number,
 ): Promise<FinishedJob | undefined> {
-  if ((await client.admin.describeSpace(space.name)).keepDone === undefined) return undefined;
+  if (!(await hasHistory(client, space))) return undefined;
   for await (const job of space.jobs.history(undefined, { id, limit: 1 })) return job;
   return undefined;
+}
+
+async function hasHistory({ admin }: Client, space: Space): Promise<boolean> {
+  return (await admin.describeSpace(space.name)).keepDone !== undefined;
 }
 
 /** A user can have the right to read, but not to notify or to observe. */
