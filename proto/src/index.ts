@@ -77,7 +77,7 @@ export { NumberMap } from './number-map.ts';
 export { DecodeError, EncodeError, isProblem, type Problem, ProblemError } from './problem.ts';
 export { type Right, rightNames, rights } from './rights.ts';
 export { looksSecret } from './secret.ts';
-export { mostSimilar } from './similar.ts';
+export { areTagsAlike, mostSimilar } from './similar.ts';
 export { blockCount, blockSlots, initialPartitionOf, Routing } from './slots.ts';
 export {
   contentStart,

@@ -3,6 +3,7 @@
 import { setImmediate } from 'node:timers';
 import { encodeTemplate, Fifo, manyMax, readStatus } from '@tuplet/proto';
 import type { Assignment, ClaimToken, WorkStartInit } from '@tuplet/proto/contract';
+import type { Admin } from '../admin/admin.ts';
 import { blamedOn, type Caller } from '../calls/caller.ts';
 import {
   type Checks,
@@ -29,6 +30,7 @@ import type { Converter, PreparedTemplate } from '../tuples/template.ts';
 import { warnOnce } from '../warn-once.ts';
 import { type BatchHandler, runBatch } from './batch.ts';
 import { ResumingStream, type StreamHost } from './resuming-stream.ts';
+import { watchTags } from './tag-hints.ts';
 import { type JobOwner, type Return, WorkerJob, warnOfFailure } from './worker-job.ts';
 import type {
   BatchOptions,
@@ -73,6 +75,7 @@ const closeMsMax = 10_000;
 
 /** Functions of the client that a worker uses. */
 export interface WorkerHost extends StreamHost {
+  readonly admin: Admin;
   /** The workers whose streams have not ended. */
   readonly workers: Set<StreamWorker>;
   readonly heartbeatThread: HeartbeatThread;
@@ -176,6 +179,9 @@ export class StreamWorker implements Worker {
     // The first handler may block the event loop at once.
     host.heartbeatThread.start(options.stallTimeoutMs);
     void Promise.resolve(allowed).then(() => this.stream.open());
+    const isUnused = (): boolean =>
+      !this.#closing.signal.aborted && this.#totals.handled + this.#jobs.size === 0;
+    watchTags(host.admin, source.name, source.template.specs, isUnused);
   }
 
   async close(): Promise<void> {

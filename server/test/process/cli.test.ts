@@ -114,6 +114,31 @@ test('a command that removes all matches rejects a tag alone', async (t) => {
   done(t, await tuplet(space, 'read', '--all'), 'order,1');
 });
 
+test('a worker and the commands ask whether a similar tag was meant', async (t) => {
+  const space = await spaceFor(t, 'typos');
+  await tuplet(space, 'write', 'email,1', 'squared,2,4');
+  const worker = start(space, 'work', 'square,*;emial,*', '--', 'true');
+  t.teardown(() => worker.child.kill());
+  const hint =
+    /waits for "emial", but no tuple in space typos has this tag; did you mean "email"\?/;
+  await new Promise<void>((resolve) =>
+    worker.child.stderr?.on('data', (chunk) => hint.test(String(chunk)) && resolve()),
+  );
+  const said = async (...args: string[]) => (await tuplet(space, ...args)).said.join('\n');
+  for (const args of [['jobs'], ['waiting', '--space', space], ['explain', 'email']]) {
+    const text = await said(...args);
+    t.regex(text, hint);
+    t.notRegex(text, /square/);
+  }
+  for (const args of [
+    ['jobs', 'Emails'],
+    ['waiting', 'Emails', '--space', space],
+    ['job', 'Emails', '1'],
+  ])
+    t.regex(await said(...args), /has the tag "Emails"; did you mean "email"\?$/);
+  t.is(await said('jobs', 'squared'), '');
+});
+
 test('control characters in data are escaped on the terminal', async (t) => {
   const space = await spaceFor(t, 'terminal');
   const client = await connect(`tuplet://${server.address}`);

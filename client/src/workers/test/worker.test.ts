@@ -49,6 +49,7 @@ class FakeNode {
       if (request.quit) setImmediate(() => this.events?.closed());
     };
     const host: WorkerHost = {
+      admin: {} as never,
       leaseMs: 60_000,
       random: { uint32: () => 0 },
       workers: new Set(),

@@ -16,6 +16,7 @@ import { defined } from '../defined.ts';
 import { definitionJson, definitionText } from '../definitions.ts';
 import { definitionsHoldingBack } from '../jobs/held-back.ts';
 import { type Compared, compared, mismatchOf } from '../jobs/mismatch.ts';
+import { sayTagHints } from '../jobs/tag-hints.ts';
 import { queueStory, shownQueue } from '../jobs/wait-queues.ts';
 import { formatTuple } from '../language/format.ts';
 import { positionIn, templateIn } from '../language/named.ts';
@@ -69,6 +70,7 @@ ${examples(
         async ({ client, space, show }, text: string, { orderBy, descending }: OrderOptions) => {
           const found = await explained(client, space, text, defined({ orderBy, descending }));
           show(found.json, found.text);
+          await sayTagHints(client, space.name, await templateIn(space, text));
         },
       ),
     );

@@ -20,6 +20,7 @@ import { clientsOf, readById, readSomeWith, writtenMsOf } from '../jobs/find.ts'
 import { idleWorkers, kindsOf } from '../jobs/kinds.ts';
 import { endingText, finishedSteps, inputText, resultText } from '../jobs/progress.ts';
 import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent.ts';
+import { sayTagHints } from '../jobs/tag-hints.ts';
 import { placeOf } from '../jobs/wait-queues.ts';
 import { waitText } from '../jobs/wait-text.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
@@ -78,6 +79,7 @@ async function showByKey(session: Session, tag: string, key: string): Promise<nu
     say(
       `tuplet: more jobs have this key; pass ${quoted(text)} to \`tuplet read --all\` or \`history\``,
     );
+  if (code === exitCodes.nothing) await sayTagHints(client, space.name, template);
   return code;
 }
 

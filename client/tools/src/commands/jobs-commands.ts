@@ -17,6 +17,7 @@ import { UsageError } from '../exit.ts';
 import { failureGroups } from '../jobs/failures.ts';
 import { clientsOf, readSome, readSomeWith } from '../jobs/find.ts';
 import { findRecords, type Records } from '../jobs/records.ts';
+import { sayTagHints } from '../jobs/tag-hints.ts';
 import { formatTuple } from '../language/format.ts';
 import { templateIn } from '../language/named.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
@@ -99,6 +100,7 @@ ${examples(
           return counts;
         });
         show(found.json, found.text);
+        await sayTagHints(client, space.name, await templateIn(space, text ?? '...'));
       }),
     );
   addJob(program);

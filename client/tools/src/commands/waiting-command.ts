@@ -11,6 +11,7 @@ import {
 } from '../client-command.ts';
 import { formatAge } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
+import { sayTagHints } from '../jobs/tag-hints.ts';
 import { queueStory, type ShownQueue, shownQueue } from '../jobs/wait-queues.ts';
 import { formatTemplate } from '../language/format-template.ts';
 import { templateIn } from '../language/named.ts';
@@ -56,14 +57,16 @@ function queueJson(queue: Listed): object {
   return { kind: 'queue', oldestMs: Math.max(0, Date.now() - queue.sinceMs), ...queue };
 }
 
-async function showQueues({ space, show }: Session, text: string): Promise<number> {
-  const queues = await queuesIn(space, await templateIn(space, text));
+async function showQueues({ client, space, show }: Session, text: string): Promise<number> {
+  const template = await templateIn(space, text);
+  const queues = await queuesIn(space, template);
   for (const [at, queue] of queues.entries())
     show(queueJson(queue), `${at > 0 ? '\n' : ''}${queueStory(queue)}`);
   if (queues.length > 0) return exitCodes.ok;
   say(
     `tuplet: no job or transaction in space ${space.name} waits for ${shortened(text)}; pass the template of a resource, or omit it to list all queues`,
   );
+  await sayTagHints(client, space.name, template);
   return exitCodes.nothing;
 }
 
@@ -91,6 +94,7 @@ async function showAll(session: Session, only: string | undefined): Promise<numb
       address || '-',
     ],
   );
+  await sayTagHints(client, only);
   return toldMissing(calls.cluster, 'calls');
 }
 

@@ -308,7 +308,7 @@ export class StuckFinder {
 }
 
 /** The sample of the cluster reports nodes that do not answer. */
-function ifUnanswered<Instead>(instead: Instead): (error: unknown) => Instead {
+export function ifUnanswered<Instead>(instead: Instead): (error: unknown) => Instead {
   return (error) => {
     if (error instanceof TupletError) return instead;
     throw error;
