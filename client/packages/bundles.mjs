@@ -33,7 +33,9 @@ export async function bundleSdk(version) {
     stdin: { contents: parts.join('\n'), resolveDir: root },
     outfile: 'sdk.js',
     footer: {
-      js: `module.exports = globalThis[Symbol.for('tuplet.sdk@${version}')] ??= module.exports;`,
+      // esbuild renames a class that refers to itself, and `console.log` shows that name.
+      js: `Object.defineProperty(module.exports['@tuplet/client'].Timestamp, 'name', { value: 'Timestamp' });
+        module.exports = globalThis[Symbol.for('tuplet.sdk@${version}')] ??= module.exports;`,
     },
     plugins: [builtins, withoutProtoLoader, replacing(/[\\/]start-thread\.js$/, () => startThread)],
   });

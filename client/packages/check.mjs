@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { quickSetups, slowSetups } from './setups.mjs';
+import { quickSetups, slowSetups, versions } from './setups.mjs';
 
 const here = dirname(fileURLToPath(import.meta.url));
 const built = join(here, '../../build/packages');
@@ -289,6 +289,9 @@ function checkSetups(setups) {
 const chosen = process.argv.slice(2);
 try {
   if (chosen.length === 0) {
+    const page = join(here, '../../docs/reference/compatibility.md');
+    for (const [name, version] of Object.entries(versions))
+      check(`the page on compatibility has ${name} ${version}`, 'grep', ['-F', version, page]);
     await checkShared();
     checkSetups(Object.entries(quickSetups));
   } else if (chosen.includes('--long')) checkSetups(Object.entries(slowSetups));

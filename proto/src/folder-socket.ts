@@ -12,7 +12,8 @@ export function isFolder(location: string): boolean {
 
 /** The path of the socket in a data folder. `folder` must be absolute. */
 export function socketIn(folder: string): string {
-  return folder + socketInFolder;
+  // For `+`, Next.js would try to copy each such file of a project into its build.
+  return [folder, socketInFolder].join('');
 }
 
 /** Why a data folder cannot have a socket, and the fix. Undefined if it can. `folder` must be absolute. */

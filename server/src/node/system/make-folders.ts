@@ -1,6 +1,7 @@
-import { existsSync } from 'node:fs';
+import { existsSync, fsync } from 'node:fs';
 import { mkdir, open } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
+import { promisify } from 'node:util';
 
 /**
  * File mode for all files with tuples (data folders, backups, exports). Other users of the machine
@@ -34,7 +35,8 @@ export async function syncFolder(folder: string): Promise<void> {
   if (process.platform === 'win32') return;
   const handle = await open(folder, 'r');
   try {
-    await handle.sync();
+    // Yarn's Plug'n'Play replaces the handle by one without `sync`.
+    await promisify(fsync)(handle.fd);
   } finally {
     await handle.close();
   }
