@@ -11,7 +11,7 @@ from support import CHECKOUT
 
 import tuplet
 import tuplet.testing
-from tuplet import _client, _notify
+from tuplet import _connection, _notify
 
 
 async def test_a_cancelled_take_loses_no_tuple(space):
@@ -237,8 +237,8 @@ async def test_an_empty_filter_removes_nothing(client, create_space):
 
 async def test_failures_that_are_far_apart_are_not_in_a_row(monkeypatch):
     rows = []
-    monkeypatch.setattr(_client, "_IN_ROW_SECONDS", 0)
-    monkeypatch.setattr(_client, "pause_after", lambda failures, _: rows.append(failures) or 0)
+    monkeypatch.setattr(_connection, "_IN_ROW_SECONDS", 0)
+    monkeypatch.setattr(_connection, "pause_after", lambda failures, _: rows.append(failures) or 0)
     with contextlib.ExitStack() as running:
         command = ["node", CHECKOUT / "server/bin/tuplet.js"]
         async with tuplet.connect(running.enter_context(tuplet.testing.server(command))) as client:

@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ._awaiting import must_await
+from ._connection import Connection
 from ._contract import TupletError, log, message, new_id
 from ._values import Seconds, duration_of, limit_of
-
-if TYPE_CHECKING:
-    from ._client import Client
 
 
 @must_await
 class Admin:
     """`client.admin`. For all other administration, use the `tuplet` command."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Connection) -> None:
         self._client = client
 
     async def create_space(

@@ -15,7 +15,7 @@ from collections.abc import (
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import datetime
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
+from typing import Any, NamedTuple, TypeVar, overload
 
 from . import _traces
 from ._awaiting import check_awaited, check_begun, must_await
@@ -23,8 +23,10 @@ from ._contract import CONTINUING, FULL, TupletError, error_in, log, names
 from ._failure import Failure, Postponed, Suspended, warn_of_suspension
 from ._named import as_instance, class_of, defined, is_type, type_of
 from ._scopes import check_outside_transaction
+from ._space_calls import SpaceCalls
 from ._step_results import encode_result
 from ._steps import Step, Steps, check_stored, idempotency_key_of, run_step, run_transaction
+from ._stream import WorkStream
 from ._threads import block_in, blocking, resolved
 from ._transaction import SyncTransaction, Transaction, transact, with_sync
 from ._values import (
@@ -39,10 +41,6 @@ from ._values import (
     tuple_of,
     value_of,
 )
-
-if TYPE_CHECKING:
-    from ._space import Space
-    from ._worker import Worker
 
 T = TypeVar("T")
 
@@ -84,11 +82,11 @@ class Claim:
 
     def __init__(
         self,
-        space: Space,
+        space: SpaceCalls,
         stored: Any,
         options: Any,
         template: object,
-        worker: Worker | None = None,
+        stream: WorkStream | None = None,
     ) -> None:
         self.tuple: Fields = plain_tuple(stored.tuple, template)
         self.tuple_id: int = stored.tuple_id
@@ -108,7 +106,8 @@ class Claim:
         # The job's turn in a wait queue. The first commit uses it up.
         self._place: bytes = job.place
         self._options = options
-        self._worker = worker
+        # The stream of its worker. None without a worker.
+        self._stream = stream
         # Number of its transactions that run.
         self._transactions = 0
         # The call of its handler. None without a worker.
@@ -235,7 +234,7 @@ class Claim:
         """
         self._check_caller("complete")
         self._check()
-        if self._worker:
+        if self._stream:
             check_awaited()
         if callable(results):
             function = partial(self._with_results, results)
@@ -272,7 +271,7 @@ class Claim:
         self._steps.check_not_renamed(name, wait)
         self._steps.waits += 1
         await asyncio.sleep(0)  # In a `gather` of two waits, the job would wait only for the first.
-        if not self._worker or self._steps.running or self._steps.waits > 1:
+        if not self._stream or self._steps.running or self._steps.waits > 1:
             raise ValueError("a job can wait only in a worker, and only while no other step runs")
         await self._suspend({"name": name, **wait, **end})
 
@@ -326,7 +325,7 @@ class Claim:
         self._transactions += 1
         try:
             result = await transact(
-                self._space, function, None, commit, leave if self._worker else None, self._place
+                self._space, function, None, commit, leave if self._stream else None, self._place
             )
             self._place = b""
             return result
@@ -348,7 +347,7 @@ class Claim:
                     commit = self._space._commit(transaction, timeout=_SETTLE_SECONDS)
                     return await self._confirm(error_in(commit))
             except TupletError as error:
-                if error.reason not in FULL or not self._worker or self._worker._stream.is_draining:
+                if error.reason not in FULL or not self._stream or self._stream.is_draining:
                     raise
                 if not has_warned:
                     log.warning("the results of tuple %d wait for room: %s", self.tuple_id, error)
@@ -387,8 +386,8 @@ class Claim:
         return {**transaction, "changes": [first, *changes], "trace": trace}
 
     def _completed_elsewhere(self) -> None:
-        if not self._worker:
-            self._space._client._sessions.forget(self._stored)
+        if not self._stream:
+            self._space._sessions.forget(self._stored)
         elif not self._has_ended:
             self._end(release={})  # The node counts the job until it gets a report.
         self._has_ended = True
@@ -399,11 +398,11 @@ class Claim:
         """Sends the end of the claim: a commit, or an action. The result is its error, or None."""
         if self._has_ended:
             self._check()
-        if self._worker:
+        if self._stream:
             settle = None if commit else {"claim": self._claim_token, **action}
             report = {"commit": commit, "settle": settle, "batch_failed": batch_failed}
             self._run.before_end(self)
-            reply = self._worker._stream.report((self.tuple_id, self.token), **report)
+            reply = self._stream.report((self.tuple_id, self.token), **report)
             reply.add_done_callback(lambda _: self._continue_after(reply.result()))
             self._has_ended = True
             return reply
@@ -419,8 +418,8 @@ class Claim:
     async def _continue(self, **action: Any) -> None:
         if not self._can_store:
             self._check()
-        if self._worker:
-            reply: Any = self._worker._stream.report(settle={"claim": self._claim_token, **action})
+        if self._stream:
+            reply: Any = self._stream.report(settle={"claim": self._claim_token, **action})
         else:
             reply = self._space._settle(self._stored, timeout=_SETTLE_SECONDS, **action)
         await self._confirm(reply)
@@ -435,7 +434,7 @@ class Claim:
         if failure and not _is_loss(failure):
             self._has_ended = False  # The program can still end it in another way.
         else:
-            self._space._client._sessions.forget(self._stored)
+            self._space._sessions.forget(self._stored)
         return failure
 
     async def _confirm(self, reply: Awaitable[TupletError | None]) -> None:
@@ -490,7 +489,7 @@ class Claim:
 
     async def _verify(self) -> None:
         """Raises if the claim is lost. A worker learns that from its stream; others must ask."""
-        if not self._worker:
+        if not self._stream:
             watch = self._space._send("WatchClaim", claim=self._claim_token, wait=0)
             await self._confirm(error_in(watch))
 
@@ -552,7 +551,7 @@ class SyncClaim:
 
     def _block(self, method: Any, /, *args: Any, **options: Any) -> Any:
         self._space._client._check_open()
-        return block_in((self._worker or self._space._client)._loop, method, *args, **options)
+        return block_in((self._stream or self._space._client)._loop, method, *args, **options)
 
 
 class SyncBatch(tuple[SyncClaim, ...]):

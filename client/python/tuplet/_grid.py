@@ -12,6 +12,7 @@ from ._awaiting import must_await
 from ._contract import TupletError, log, names, number
 from ._named import declared_tag, defined, definitions_of, is_type, normalized, path_of
 from ._scopes import check_not_own_job
+from ._space_calls import SpaceCalls
 from ._values import (
     Field,
     Fields,
@@ -119,10 +120,8 @@ class Queries(ABC):
 
 
 @must_await
-class Grid(Queries):
+class Grid(SpaceCalls, Queries):
     """The part of `Space` that makes it a data grid."""
-
-    name: str
 
     async def define(
         self,

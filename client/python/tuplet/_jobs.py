@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ._awaiting import must_await
 from ._contract import names, new_id, number
+from ._grid import Grid
 from ._scopes import check_scope
 from ._step_results import decode_result
 from ._values import (
@@ -21,9 +22,6 @@ from ._values import (
     tuple_of,
     value_of,
 )
-
-if TYPE_CHECKING:
-    from ._space import Space
 
 UTC = timezone.utc
 # One call can change millions of jobs.
@@ -71,7 +69,7 @@ class FinishedJob:
 class Jobs:
     """`space.jobs`. After an error, a call may have changed some jobs: call it again."""
 
-    def __init__(self, space: Space) -> None:
+    def __init__(self, space: Grid) -> None:
         self._space = space
 
     async def redrive(
@@ -216,7 +214,7 @@ class Schedule:
 class Schedules:
     """`space.schedules`. The servers run them, even while no client is connected."""
 
-    def __init__(self, space: Space) -> None:
+    def __init__(self, space: Grid) -> None:
         self._space = space
 
     async def set(

@@ -11,18 +11,16 @@ from contextlib import aclosing, suppress
 from copy import copy
 from dataclasses import dataclass
 from datetime import datetime, timezone
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import grpc
 from google.protobuf.message import DecodeError
 
 from ._awaiting import must_await
+from ._connection import Connection
 from ._contract import TupletError, message, names, number, pause_after
+from ._space_calls import SpaceCalls
 from ._values import Fields, plain_tuple, template_of
-
-if TYPE_CHECKING:
-    from ._client import Client
-    from ._space import Space
 
 
 @dataclass(frozen=True)
@@ -58,7 +56,7 @@ class Reader:
 class Readers:
     """`space.readers`. The servers keep the events of a reader until a worker has handled them."""
 
-    def __init__(self, space: Space) -> None:
+    def __init__(self, space: SpaceCalls) -> None:
         self._space = space
 
     async def create(
@@ -88,7 +86,7 @@ class Readers:
 class Subscription(AsyncIterator[Event]):
     """The events of `Space.notify`, for an `async for` loop."""
 
-    def __init__(self, client: Client, request: Any, template: object, start: str) -> None:
+    def __init__(self, client: Connection, request: Any, template: object, start: str) -> None:
         # The request that continues after the last event, without its space and template.
         self._start = _start_of(start)
         self._events = _events_of(client, request, self._start, template)
@@ -124,7 +122,7 @@ def _start_of(text: str) -> Any:
 
 
 async def _events_of(
-    client: Client, wanted: Any, start: Any, template: object
+    client: Connection, wanted: Any, start: Any, template: object
 ) -> AsyncGenerator[Any, None]:
     """Yields None when the stream has begun, and then its events. Moves `start` past each one."""
     failures, has_begun = 0, False
@@ -173,7 +171,7 @@ def _move(start: Any, place: Any) -> None:
     (earlier[0] if earlier else start.seen.add()).CopyFrom(place)
 
 
-async def _answers(client: Client, request: Any) -> AsyncGenerator[Any, None]:
+async def _answers(client: Connection, request: Any) -> AsyncGenerator[Any, None]:
     """Yields the messages of a stream until it breaks."""
     client._check_open()
     server, answer = client._server, message("tuplet.v1.NotifyResponse")

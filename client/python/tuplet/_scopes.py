@@ -3,20 +3,43 @@
 from __future__ import annotations
 
 from contextvars import ContextVar
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ._contract import TupletError, warn_once
-
-if TYPE_CHECKING:
-    from ._space import Space
-    from ._transaction import Transaction
-    from ._worker import _Run
-
-current_transaction: ContextVar[Transaction | None] = ContextVar("transaction", default=None)
-current_handler: ContextVar[_Run | None] = ContextVar("handler", default=None)
+from ._failure import Discarded
 
 
-def check_scope(space: Space) -> None:
+class Caller(Protocol):
+    """A space."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def _client(self) -> object: ...
+
+
+class TransactionScope(Protocol):
+    """One run of a transaction function."""
+
+    _is_running: bool
+    _discarded: Discarded | None
+
+    @property
+    def _space(self) -> Caller: ...
+
+
+class HandlerScope(Protocol):
+    """One call of a handler."""
+
+    def check_not_suspended(self) -> None: ...
+    def has_job(self, tuple_id: int) -> bool: ...
+
+
+current_transaction: ContextVar[TransactionScope | None] = ContextVar("transaction", default=None)
+current_handler: ContextVar[HandlerScope | None] = ContextVar("handler", default=None)
+
+
+def check_scope(space: Caller) -> None:
     """Raises an error if a method of a space must not be called here."""
     tx = current_transaction.get()
     if tx and tx._is_running:
@@ -40,6 +63,6 @@ def check_outside_transaction(method: str) -> None:
 
 def check_not_own_job(tuple_id: int) -> None:
     """Warns if a handler has put the tuple with this id, and that is its own job."""
-    if (handler := current_handler.get()) and tuple_id in (x.tuple_id for x in handler.claims):
+    if (handler := current_handler.get()) and handler.has_job(tuple_id):
         text = "a handler has started its own job over with space.put, which also undoes a cancel"
         warn_once(f"{text}; call tx.put in claim.complete instead")

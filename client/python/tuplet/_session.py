@@ -9,14 +9,12 @@ import threading
 import time
 from concurrent.futures import Future
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from ._connection import Connection
 from ._contract import TupletError, log, pause_after
 from ._threads import delivery, wait_all
 from ._values import Seconds, duration_of, seconds_of
-
-if TYPE_CHECKING:
-    from ._client import Client
 
 # A take must be less than this far ahead of the oldest open one (thresholds.md).
 _WINDOW = 4_096
@@ -28,7 +26,7 @@ _RETURN_SECONDS = 1
 class Session:
     """A session. It ends when it is retired, and has neither open takes nor claims."""
 
-    def __init__(self, client: Client, lease: float) -> None:
+    def __init__(self, client: Connection, lease: float) -> None:
         self._client = client
         self._lease = lease
         self.id = 0
@@ -113,7 +111,7 @@ class Sessions:
     A take that waits for long keeps its session, and later takes move on to a new one.
     """
 
-    def __init__(self, client: Client, lease: float) -> None:
+    def __init__(self, client: Connection, lease: float) -> None:
         self._client = client
         self._lease = lease
         self._lock = threading.Lock()

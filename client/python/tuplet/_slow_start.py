@@ -6,13 +6,11 @@ it would break again before the first reply (thresholds.md).
 
 from __future__ import annotations
 
+import asyncio
 import time
-from typing import TYPE_CHECKING
+from dataclasses import dataclass
 
 from ._contract import TupletError
-
-if TYPE_CHECKING:
-    from ._stream import Report
 
 # A paced stream waits for replies after this many bytes. As in TCP, each round trip doubles that.
 _FIRST_BYTES = 16_384
@@ -22,6 +20,25 @@ _PACED_SECONDS = 2
 _BREAKS_MAX = 5
 # If a stream outlives a report by this time, that report has not broken it.
 _SUSPECTED_SECONDS = 30
+
+
+@dataclass
+class Report:
+    """A report without a final reply."""
+
+    number: int
+    request: bytes
+    reply: asyncio.Future[TupletError | None]
+    ends: tuple[int, int] | None
+    # Whether an earlier sending may have had its effect.
+    is_in_doubt: bool = False
+    has_warned: bool = False
+    # How many replies have asked for another sending.
+    delays: int = 0
+    # How many streams it has broken since its last reply.
+    breaks: int = 0
+    # Set if `request` only fails the job, because its real end was undeliverable.
+    rejection: TupletError | None = None
 
 
 class SlowStart:

@@ -3,25 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import Any, TypeVar, overload
 
-from . import _traces
 from ._awaiting import must_await
 from ._claim import Claim
-from ._contract import TupletError, error_in, message, new_id, number
+from ._connection import Connection
+from ._contract import message, new_id, number
 from ._grid import Grid, delete_of
 from ._jobs import Jobs, Schedules
 from ._notify import Readers, Subscription
 from ._scopes import check_scope
+from ._session import Sessions
 from ._transaction import Transaction, transact
 from ._values import (
     Field,
     Fields,
     Seconds,
-    claim_token_of,
     duration_of,
-    first_of,
     limit_of,
     max_of,
     order_of,
@@ -33,9 +31,6 @@ from ._values import (
 )
 from ._wait_queues import WaitQueues, wait_queues_of
 from ._worker import Worker
-
-if TYPE_CHECKING:
-    from ._client import Client
 
 T = TypeVar("T")
 
@@ -56,9 +51,11 @@ class Space(Grid):
     All times are in seconds, or timedeltas. If a call fails, it raises TupletError.
     """
 
-    def __init__(self, client: Client, name: str) -> None:
-        self.name = name
-        self._client = client
+    def __init__(
+        self, client: Connection, name: str, sessions: Sessions, workers: set[Worker]
+    ) -> None:
+        super().__init__(client, name, sessions)
+        self._workers = workers
         self.jobs = Jobs(self)
         self.schedules = Schedules(self)
         self.readers = Readers(self)
@@ -397,15 +394,8 @@ class Space(Grid):
             batch_wait=duration_of(batch_wait),
             lease=duration_of(self._client._lease),
         )
-        return Worker(
-            self, start, template, seconds_of(offline_timeout), handler, on_dead, on_failure
-        )
-
-    def _is_traced(self) -> bool:
-        return self._client._traces and _traces.is_on()
-
-    def _writing(self, fields: Fields) -> AbstractContextManager[Any]:
-        return _traces.writing(self.name, first_of(fields)) if self._is_traced() else nullcontext()
+        offline = seconds_of(offline_timeout)
+        return Worker(self, self._workers, start, template, offline, handler, on_dead, on_failure)
 
     async def _write(
         self,
@@ -423,7 +413,7 @@ class Space(Grid):
         """Takes or claims StoredTuples. Returns none if there is no match in time."""
         check_scope(self)
         request = {"space": self.name, "template": template, **options}
-        return await self._client._sessions.take(wait, **request)
+        return await self._sessions.take(wait, **request)
 
     async def _claim(
         self, template: Sequence[Any], wait: Seconds | None, options: Any, **request: Any
@@ -431,13 +421,6 @@ class Space(Grid):
         found = await self._take(template_of(template), wait, claim_options=options, **request)
         encoded = message("tuplet.v1.ClaimOptions")(**options)
         return [Claim(self, each, encoded, template) for each in found]
-
-    async def _settle(
-        self, stored: Any, timeout: Seconds | None = None, **action: Any
-    ) -> TupletError | None:
-        """Sends what a worker would report about a StoredTuple. Returns the error, or None."""
-        request = {"operation": new_id(), "settlement": {"claim": claim_token_of(stored), **action}}
-        return await error_in(self._send("Settle", timeout=timeout, **request))
 
     async def _change(self, change: dict[str, Any]) -> Any:
         check_scope(self)
@@ -454,18 +437,6 @@ class Space(Grid):
         await transact(self, lambda tx: tx._add(change), wait, commit)
         return answer
 
-    async def _commit(self, transaction: dict[str, Any], **options: Any) -> Any:
-        """Commits a transaction. One without changes confirms its reads, or waits for a conflict."""
-        if changes := transaction.get("changes", ()):
-            options["operation"] = new_id()
-        elif not transaction["checks"] and "await_conflict" not in options:
-            return None
-        first = next(filter(None, (each.get("write") or each.get("put") for each in changes)), None)
-        if first and "trace" not in transaction and self._is_traced():
-            with self._writing(plain_tuple(first["tuple"])) as trace:
-                return await self._commit({**transaction, "trace": trace}, **options)
-        return await self._send("Commit", transaction=transaction, **options)
-
     async def wait_queues(
         self, template: Sequence[Any] | None = None, *, job: int | None = None, limit: int = 20
     ) -> WaitQueues:
@@ -481,13 +452,6 @@ class Space(Grid):
         encoded = None if template is None else template_of(template)
         answer = await self._call("ListWaitQueues", template=encoded, job_id=job, limit=limit)
         return wait_queues_of(answer)
-
-    async def _call(self, method: str, **request: Any) -> Any:
-        check_scope(self)
-        return await self._send(method, **request)
-
-    async def _send(self, method: str, **request: Any) -> Any:
-        return await self._client._call(method, space=self.name, **request)
 
 
 def _claim_options(timeout: Seconds | None, errors: int | None, crashes: int | None) -> Any:

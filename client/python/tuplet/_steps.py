@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 from urllib.parse import quote
 
 from ._awaiting import all_awaited
@@ -15,9 +15,6 @@ from ._failure import failure_of
 from ._step_results import decode_result, encode_result
 from ._threads import resolved
 from ._values import plain_tuple
-
-if TYPE_CHECKING:
-    from ._claim import Claim
 
 # A job that returns to the space waits this long for its running steps.
 _FINISH_SECONDS = 60
@@ -92,12 +89,29 @@ class Steps:
             await asyncio.wait(self.running, timeout=_FINISH_SECONDS)
 
 
+class Job(Protocol):
+    """What a step needs from its claim."""
+
+    tuple: Any
+
+    @property
+    def ending(self) -> object: ...
+    @cached_property
+    def _steps(self) -> Steps: ...
+    def _check(self) -> None: ...
+    async def _verify(self) -> None: ...
+    def _begin_step(self, name: str) -> bool: ...
+    async def _continue(self, **action: Any) -> None: ...
+    def _storing(self) -> AbstractContextManager[None]: ...
+    def _span(self, step: str) -> AbstractContextManager[None]: ...
+
+
 def idempotency_key_of(stored: Any) -> str:
     """All SDKs make the same key. The time changes when a job starts over."""
     return f"{stored.original_id or stored.tuple_id}-{stored.written_at.ToMilliseconds()}"
 
 
-async def run_step(claims: Sequence[Claim], name: str, run: Any) -> list[Any]:
+async def run_step(claims: Sequence[Job], name: str, run: Any) -> list[Any]:
     """Returns the result of a step for each job. Calls `run(tuples, keys)` for those without one."""
     for claim in claims:
         claim._check()
@@ -116,7 +130,7 @@ async def run_step(claims: Sequence[Claim], name: str, run: Any) -> list[Any]:
     return [results[each] if each in results else each._steps.result(name) for each in claims]
 
 
-async def run_transaction(claim: Claim, name: str, run: Callable[[], Awaitable[Any]]) -> Any:
+async def run_transaction(claim: Job, name: str, run: Callable[[], Awaitable[Any]]) -> Any:
     """Like `run_step`, for a step that stores its result itself."""
     is_due = claim._begin_step(name)
     await check_stored(claim, name, None)
@@ -135,7 +149,7 @@ async def run_transaction(claim: Claim, name: str, run: Callable[[], Awaitable[A
 
 
 @contextmanager
-def _running(claims: Sequence[Claim], name: str) -> Iterator[None]:
+def _running(claims: Sequence[Job], name: str) -> Iterator[None]:
     ended = asyncio.get_running_loop().create_future()
     for claim in claims:
         claim._steps.running.add(ended)
@@ -152,7 +166,7 @@ def _running(claims: Sequence[Claim], name: str) -> Iterator[None]:
             claim._steps.running.discard(ended)
 
 
-async def check_stored(claim: Claim, name: str, wait: dict[str, Any] | None) -> None:
+async def check_stored(claim: Job, name: str, wait: dict[str, Any] | None) -> None:
     """Raises STEP_CHANGED unless the stored step fits this wait, or without one, a function.
 
     If they differ, the server decides (semantics 5.34).
@@ -171,7 +185,7 @@ def _fields_of(wait: Any) -> dict[str, Any]:
     return {field.name: value for field, value in wait.ListFields()}
 
 
-async def _call(claims: list[Claim], name: str, run: Any) -> Sequence[Any]:
+async def _call(claims: list[Job], name: str, run: Any) -> Sequence[Any]:
     first = claims[0]
     # A step in doubt may have had its effect, so the job must not be dropped from now on.
     if not first.ending:
@@ -187,7 +201,7 @@ async def _call(claims: list[Claim], name: str, run: Any) -> Sequence[Any]:
     return values
 
 
-async def _store(claim: Claim, name: str, result: Any) -> Any:
+async def _store(claim: Job, name: str, result: Any) -> Any:
     with claim._storing():
         value = encode_result(result)
         await claim._continue(step={"name": name, "result": value})

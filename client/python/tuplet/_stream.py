@@ -8,14 +8,14 @@ import math
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 import grpc
 
+from ._connection import Connection
 from ._contract import (
     CONTINUING,
     FULL,
@@ -27,11 +27,7 @@ from ._contract import (
     status_error,
     warn_of_retries,
 )
-from ._slow_start import SlowStart, undeliverable
-
-if TYPE_CHECKING:
-    from ._client import Client
-    from ._worker import Worker
+from ._slow_start import Report, SlowStart, undeliverable
 
 Request, Response = message("tuplet.v1.WorkRequest"), message("tuplet.v1.WorkResponse")
 _REPORTS_MAX = 1_000
@@ -60,29 +56,21 @@ def _claim_token(key: tuple[int, int]) -> dict[str, int]:
     return {"tuple_id": key[0], "revision": key[1]}
 
 
-@dataclass
-class Report:
-    """A report without a final reply."""
+class Receiver(Protocol):
+    """The worker that gets the jobs of a stream."""
 
-    number: int
-    request: bytes
-    reply: asyncio.Future[TupletError | None]
-    ends: tuple[int, int] | None
-    # Whether an earlier sending may have had its effect.
-    is_in_doubt: bool = False
-    has_warned: bool = False
-    # How many replies have asked for another sending.
-    delays: int = 0
-    # How many streams it has broken since its last reply.
-    breaks: int = 0
-    # Set if `request` only fails the job, because its real end was undeliverable.
-    rejection: TupletError | None = None
+    @property
+    def _claims(self) -> Mapping[tuple[int, int], object]: ...
+    def _start(self, jobs: list[Any]) -> None: ...
+    def _interrupt(self, why: TupletError, key: tuple[int, int] | None = None) -> None: ...
 
 
 class WorkStream:
     """Gets jobs and sends reports, over one stream after the other. Use it in the worker's loop."""
 
-    def __init__(self, client: Client, worker: Worker, start: Any, offline_timeout: float) -> None:
+    def __init__(
+        self, client: Connection, worker: Receiver, start: Any, offline_timeout: float
+    ) -> None:
         self._client = client
         self._worker = worker
         self._start = start
@@ -155,7 +143,7 @@ class WorkStream:
 
     def _quit(self) -> None:
         """Needs the lock."""
-        begun = [_claim_token(key) for key in self._worker._claims.copy()]
+        begun = [_claim_token(key) for key in list(self._worker._claims)]
         self._slow_start.is_paced = False
         self._flush()
         self._outbox.put(Request(quit=True, begun=begun).SerializeToString())

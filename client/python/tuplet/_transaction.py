@@ -8,7 +8,7 @@ import random
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn, Protocol
 
 from ._awaiting import all_awaited, must_await
 from ._contract import TupletError
@@ -16,6 +16,7 @@ from ._failure import Discarded
 from ._grid import Queries, delete_of, increment_of, put_of, update_of
 from ._lost_edits import LostEdits
 from ._scopes import current_transaction
+from ._space_calls import SpaceCalls
 from ._threads import block_in, blocking, resolved
 from ._values import (
     Field,
@@ -32,10 +33,6 @@ from ._values import (
     tuple_of,
 )
 
-if TYPE_CHECKING:
-    from ._claim import Claim, SyncClaim
-    from ._space import Space
-
 # The random part of an id decides between transactions that begin in the same millisecond.
 _IDS_PER_MS = 1_024
 # The most tuples that one answer can have.
@@ -48,6 +45,14 @@ _REPEATED_MAX = 32
 _CHECKS_AT_ONCE = 100
 
 
+class Completable(Protocol):
+    """A `tuplet.Claim` or a `tuplet.sync.Claim`."""
+
+    _claim_token: dict[str, int]
+
+    def _completed_elsewhere(self) -> None: ...
+
+
 @must_await
 class Transaction(Queries):
     """One run of a transaction function: see `Space.transact`.
@@ -56,7 +61,7 @@ class Transaction(Queries):
     changes of the run. Changes need none: they take effect at the commit.
     """
 
-    def __init__(self, space: Space, header: dict[str, Any]) -> None:
+    def __init__(self, space: SpaceCalls, header: dict[str, Any]) -> None:
         self._space = space
         self._header = header
         self._loop = asyncio.get_running_loop()
@@ -66,7 +71,7 @@ class Transaction(Queries):
         self._flushed = b"", 0, 0
         # By the position of a change that can fail: its template or tuple.
         self._conditions: dict[int, Sequence[Any]] = {}
-        self._claims: list[Claim | SyncClaim] = []
+        self._claims: list[Completable] = []
         # By its `id`: each tuple that was read or taken, and its StoredTuple.
         self._found: dict[int, tuple[Fields, Any]] = {}
         self._cancelled: set[int] = set()
@@ -209,7 +214,7 @@ class Transaction(Queries):
             raise TypeError(f"wait must be True or False, got {wait!r}; pass a time to `transact`")
         self._add(increment_of(template, field, delta, wait), template)
 
-    def complete(self, claim: Claim | SyncClaim) -> None:
+    def complete(self, claim: Completable) -> None:
         """Completes a claim of this space on commit. Removes its tuple, unless `tx` changes it."""
         self._add({"complete": claim._claim_token})
         self._claims.append(claim)
@@ -353,7 +358,7 @@ def _missing(template: Sequence[Any] | None, place: bytes) -> TupletError:
 
 
 async def transact(
-    space: Space,
+    space: SpaceCalls,
     function: Callable[[Transaction], Any],
     wait: Seconds | None = None,
     commit: Callable[[Any, Any], Awaitable[None]] | None = None,
@@ -426,7 +431,7 @@ async def transact(
     return result
 
 
-async def _confirm(space: Space, reads: dict[str, Any]) -> None:
+async def _confirm(space: SpaceCalls, reads: dict[str, Any]) -> None:
     """Raises CONFLICT unless all reads of a run were valid at one instant."""
     checks = reads["checks"]
     while len(checks) > _CHECKS_AT_ONCE:

@@ -11,7 +11,7 @@ import threading
 from collections.abc import AsyncIterator, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ._awaiting import all_awaited
 from ._claim import Batch, Claim, SyncBatch, SyncClaim, finished, whole
@@ -26,12 +26,10 @@ from ._failure import (
     warn_of_suspension,
 )
 from ._scopes import current_handler
+from ._space_calls import SpaceCalls
 from ._stream import WorkStream, key_of
 from ._threads import guarded, resolved
 from ._values import duration_of, is_tuple, shown
-
-if TYPE_CHECKING:
-    from ._space import Space
 
 # A handler loses its slot this long after its claim. A worker that ends waits as long for it.
 _HANG_SECONDS = 5
@@ -48,7 +46,8 @@ class Worker:
 
     def __init__(
         self,
-        space: Space,
+        space: SpaceCalls,
+        running: set[Worker],
         start: Any,
         template: object,
         offline: float,
@@ -57,6 +56,8 @@ class Worker:
         on_failure: Any,
     ) -> None:
         self._space = space
+        # The workers of its client.
+        self._running = running
         self._options, self._template = start.claim_options, template
         self._handler, self._on_dead, self._on_failure = handler, on_dead, on_failure or _warn
         self._loop = asyncio.get_running_loop()
@@ -66,7 +67,7 @@ class Worker:
         self._tasks: set[asyncio.Future[Any]] = set()
         self._stream = WorkStream(space._client, self, start, offline)
         self._task = self._loop.create_task(self._run())
-        space._client._workers.add(self)
+        running.add(self)
 
     def close(self) -> Worker:
         """Stops claiming jobs. Await the result to wait for the running ones, except in a handler.
@@ -97,7 +98,7 @@ class Worker:
             if stream.ended.done() and (error := stream.ended.result()):
                 raise error
             # Handlers that have ended their claims themselves can still run.
-            while self._claims and stream.is_draining and self in self._space._client._workers:
+            while self._claims and stream.is_draining and self in self._running:
                 await asyncio.wait(self._tasks, timeout=1)
         finally:
             self._abort()
@@ -105,7 +106,7 @@ class Worker:
             self._threads.shutdown(wait=False)
 
     def _abort(self) -> None:
-        self._space._client._workers.discard(self)
+        self._running.discard(self)
         self._stream.close()
         self._interrupt(TupletError("CLIENT_CLOSED", "the worker has ended"))
 
@@ -119,7 +120,8 @@ class Worker:
     def _start(self, jobs: list[Any]) -> None:
         """Runs the handler for a job or a batch, and `on_dead` for each job that is ending."""
         claims = [
-            Claim(self._space, stored, self._options, self._template, self) for stored in jobs
+            Claim(self._space, stored, self._options, self._template, self._stream)
+            for stored in jobs
         ]
         self._claims.update((key_of(claim._stored), claim) for claim in claims)
         usual = [each for each in claims if not each.ending]
@@ -245,6 +247,9 @@ class _Run:
         """Tasks that outlive the handler may serve other jobs, so they can call the space again."""
         if not self._has_ended:
             self.claims[0]._check_not_suspended()
+
+    def has_job(self, tuple_id: int) -> bool:
+        return any(each.tuple_id == tuple_id for each in self.claims)
 
     def before_end(self, claim: Claim) -> None:
         """A handler that ends its last claim itself keeps its slot."""
