@@ -17,7 +17,7 @@ from ._contract import TupletError
 from ._failure import Failure
 from ._grid import Page
 from ._jobs import Attempt, FinishedJob, Schedule
-from ._named import where
+from ._named import Where, where
 from ._notify import Event, Reader, Subscription
 from ._space import Space
 from ._step_results import step_result
@@ -53,6 +53,7 @@ __all__ = [
     "WaitQueue",
     "WaitQueues",
     "Waiter",
+    "Where",
     "Worker",
     "at_least",
     "at_most",

@@ -41,7 +41,8 @@ def _noted(method: Callable[..., Any]) -> Callable[..., Any]:
             calls.remove(coroutine)
             return await method(self, *args, **options)
 
-        calls.add(coroutine := begin())
+        coroutine: Any = begin()
+        calls.add(coroutine)
         coroutine.__qualname__ = f"{type(self).__name__}.{method.__name__}"
         return coroutine
 

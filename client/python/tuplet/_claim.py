@@ -15,23 +15,26 @@ from collections.abc import (
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import datetime
 from functools import cached_property, partial
-from typing import Any, NamedTuple, TypeVar, overload
+from typing import Any, Generic, NamedTuple, TypeAlias, TypedDict, overload
+
+from typing_extensions import TypeVar, Unpack
 
 from . import _traces
 from ._awaiting import check_awaited, check_begun, must_await
 from ._contract import CONTINUING, FULL, TupletError, error_in, log, names
 from ._failure import Failure, Postponed, Suspended, warn_of_suspension
-from ._named import as_instance, class_of, defined, is_type, type_of
+from ._named import T, as_found, class_of, defined, is_type
 from ._scopes import check_outside_transaction
 from ._space_calls import SpaceCalls
 from ._step_results import encode_result
 from ._steps import Step, Steps, check_stored, idempotency_key_of, run_step, run_transaction
 from ._stream import WorkStream
-from ._threads import block_in, blocking, resolved
+from ._threads import Result, block_in, blocking, resolved
 from ._transaction import SyncTransaction, Transaction, transact, with_sync
 from ._values import (
     Fields,
     Seconds,
+    Template,
     claim_token_of,
     duration_of,
     first_of,
@@ -42,7 +45,10 @@ from ._values import (
     value_of,
 )
 
-T = TypeVar("T")
+R = TypeVar("R")
+# Like R, but Any if nothing determines it, as for a plain template.
+W = TypeVar("W", default=Any)
+BatchStep: TypeAlias = Callable[[list[T], list[str]], Result[Sequence[W]]]
 
 _LOST = {"CLAIM_LOST", "TUPLE_DELETED", "JOB_CANCELLED"}
 _FULL_PAUSE_SECONDS = 1
@@ -58,8 +64,15 @@ class Ending(NamedTuple):
     reason: str
 
 
+class WaitLimit(TypedDict, total=False):
+    """See `Claim.wait_for`."""
+
+    wait: Seconds | None
+    until: datetime | None
+
+
 @must_await
-class Claim:
+class Claim(Generic[T]):
     """A claimed tuple. It stays in the space until the claim is completed.
 
     Plain handlers get a `tuplet.sync.Claim`, whose methods are called without `await`.
@@ -85,10 +98,10 @@ class Claim:
         space: SpaceCalls,
         stored: Any,
         options: Any,
-        template: object,
+        template: Template[T],
         stream: WorkStream | None = None,
     ) -> None:
-        self.tuple: Fields = plain_tuple(stored.tuple, template)
+        self.tuple: T = plain_tuple(stored.tuple, template)
         self.tuple_id: int = stored.tuple_id
         self.idempotency_key = idempotency_key_of(stored)
         self.token: int = stored.revision
@@ -130,9 +143,9 @@ class Claim:
         return self._steps.earlier
 
     @overload
-    async def step(self, name: str, run: Callable[[str], Awaitable[T]]) -> T: ...
+    async def step(self, name: str, run: Callable[[str], Awaitable[R]]) -> R: ...
     @overload
-    async def step(self, name: str, run: Callable[[str], T]) -> T: ...
+    async def step(self, name: str, run: Callable[[str], Result[R]]) -> R: ...
     async def step(self, name: str, run: Callable[[str], Any]) -> Any:
         """Runs a step, and stores what it returns. A retry of the job skips the step.
 
@@ -171,10 +184,22 @@ class Claim:
         self._check_caller("sleep")
         await self._wait(name, {}, seconds, until)
 
+    @overload
+    async def wait_for(self, name: str, template: Template[W]) -> W: ...
+    @overload
+    async def wait_for(self, name: str, template: Template[W], *, count: int) -> list[W]: ...
+    @overload
+    async def wait_for(
+        self, name: str, template: Template[W], *, count: None = None, **limit: Unpack[WaitLimit]
+    ) -> W | None: ...
+    @overload
+    async def wait_for(
+        self, name: str, template: Template[W], *, count: int, **limit: Unpack[WaitLimit]
+    ) -> list[W] | None: ...
     async def wait_for(
         self,
         name: str,
-        template: Sequence[Any],
+        template: Template,
         *,
         count: int | None = None,
         wait: Seconds | None = None,
@@ -190,14 +215,13 @@ class Claim:
             return []
         wanted = {"template": template_of(template), "count": count or 1}
         found = await self._wait(name, wanted, wait, until)
-        if found and (cls := type_of(template)):
-            found = [as_instance(cls, each) for each in found]
+        found = found and [as_found(each, template) for each in found]
         return found[0] if found and count is None else found
 
     @overload
-    async def transact(self, name: str, function: Callable[[Transaction], Awaitable[T]]) -> T: ...
+    async def transact(self, name: str, function: Callable[[Transaction], Awaitable[R]]) -> R: ...
     @overload
-    async def transact(self, name: str, function: Callable[[Transaction], T]) -> T: ...
+    async def transact(self, name: str, function: Callable[[Transaction], Result[R]]) -> R: ...
     async def transact(self, name: str, function: Callable[[Transaction], Any]) -> Any:
         """A step that is a transaction: its changes and its result commit together, exactly once.
 
@@ -219,9 +243,9 @@ class Claim:
     @overload
     async def complete(self, results: Iterable[Fields] = ()) -> None: ...
     @overload
-    async def complete(self, results: Callable[[Transaction], Awaitable[T]]) -> T: ...
+    async def complete(self, results: Callable[[Transaction], Awaitable[R]]) -> R: ...
     @overload
-    async def complete(self, results: Callable[[Transaction], T]) -> T: ...
+    async def complete(self, results: Callable[[Transaction], Result[R]]) -> R: ...
     async def complete(self, results: Any = ()) -> Any:
         """Atomically removes the tuple and writes up to 10,000 results.
 
@@ -500,10 +524,10 @@ class Claim:
 
 
 @must_await
-class Batch(tuple[Claim, ...]):
+class Batch(tuple[Claim[T], ...]):
     """The claims of a batch."""
 
-    async def step(self, name: str, run: Callable[[list[Any], list[str]], Any]) -> list[Any]:
+    async def step(self, name: str, run: BatchStep[T, R]) -> list[R]:
         """Like `Claim.step`, with one call for the whole batch. Returns the results of all jobs.
 
         `run` gets the tuples that have not finished this step, and their keys. It returns a result
@@ -518,47 +542,81 @@ class Batch(tuple[Claim, ...]):
             raise
 
 
-class SyncClaim:
+class SyncClaim(Generic[T]):
     """A claimed tuple: see `tuplet.Claim`."""
 
-    def __init__(self, claim: Claim) -> None:
+    def __init__(self, claim: Claim[T]) -> None:
         self._inner = claim
+        self.tuple, self.tuple_id, self.token = claim.tuple, claim.tuple_id, claim.token
+        self.failures, self.errors, self.crashes = claim.failures, claim.errors, claim.crashes
+        self.reasons, self.ending = claim.reasons, claim.ending
+        self.idempotency_key = claim.idempotency_key
+        self._claim_token = claim._claim_token
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(object.__getattribute__(self, "_inner"), name)
+    @property
+    def lost(self) -> TupletError | None:
+        return self._inner.lost
 
-    step: Callable[..., Any] = blocking(Claim.step)
+    @property
+    def steps(self) -> Mapping[str, Step]:
+        return self._inner.steps
+
     sleep = blocking(Claim.sleep)
-    wait_for = blocking(Claim.wait_for)
     extend = blocking(Claim.extend)
     fail = blocking(Claim.fail)
     release = blocking(Claim.release)
 
-    def transact(self, name: str, function: Callable[[SyncTransaction], T]) -> T:
+    def step(self, name: str, run: Callable[[str], R]) -> R:
+        """See `tuplet.Claim.step`."""
+        result: R = self._block(self._inner.step, name, run)
+        return result
+
+    @overload
+    def wait_for(self, name: str, template: Template[W]) -> W: ...
+    @overload
+    def wait_for(self, name: str, template: Template[W], *, count: int) -> list[W]: ...
+    @overload
+    def wait_for(
+        self, name: str, template: Template[W], *, count: None = None, **limit: Unpack[WaitLimit]
+    ) -> W | None: ...
+    @overload
+    def wait_for(
+        self, name: str, template: Template[W], *, count: int, **limit: Unpack[WaitLimit]
+    ) -> list[W] | None: ...
+    def wait_for(self, name: str, template: Template, **options: Any) -> Any:
+        """See `tuplet.Claim.wait_for`."""
+        return self._block(self._inner.wait_for, name, template, **options)
+
+    def transact(self, name: str, function: Callable[[SyncTransaction], R]) -> R:
         """See `tuplet.Claim.transact`."""
-        result: T = self._block(self._inner.transact, name, with_sync(function))
+        result: R = self._block(self._inner.transact, name, with_sync(function))
         return result
 
     @overload
     def complete(self, results: Iterable[Fields] = ()) -> None: ...
     @overload
-    def complete(self, results: Callable[[SyncTransaction], T]) -> T: ...
+    def complete(self, results: Callable[[SyncTransaction], R]) -> R: ...
     def complete(self, results: Any = ()) -> Any:
         """See `tuplet.Claim.complete`."""
         if callable(results):
             return self._block(self._inner.complete, with_sync(lambda tx: whole(results(tx))))
         return self._block(self._inner.complete, whole(results))
 
+    def _completed_elsewhere(self) -> None:
+        self._inner._completed_elsewhere()
+
     def _block(self, method: Any, /, *args: Any, **options: Any) -> Any:
-        self._space._client._check_open()
-        return block_in((self._stream or self._space._client)._loop, method, *args, **options)
+        client = self._inner._space._client
+        client._check_open()
+        return block_in((self._inner._stream or client)._loop, method, *args, **options)
 
 
-class SyncBatch(tuple[SyncClaim, ...]):
+class SyncBatch(tuple[SyncClaim[T], ...]):
     """The claims of a batch: see `tuplet.Batch`."""
 
-    def step(self, name: str, run: Callable[..., Any]) -> Any:
-        return self[0]._block(Batch(each._inner for each in self).step, name, run)
+    def step(self, name: str, run: BatchStep[T, R]) -> list[R]:
+        results: list[R] = self[0]._block(Batch(each._inner for each in self).step, name, run)
+        return results
 
 
 def whole(results: Any) -> Any:

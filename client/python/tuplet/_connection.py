@@ -11,7 +11,7 @@ import re
 import socket
 import threading
 import time
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from datetime import timedelta
 from pathlib import Path
@@ -129,9 +129,11 @@ class Connection:
             raise ValueError(f"cannot send a token without TLS; use tuplets://…, got {url!r}")
         # Clients that start together begin with different servers.
         self._server = random.randrange(len(self._addresses))
-        self._connect = functools.partial(connect, options=options)
+        self._connect: Callable[[str], Any] = functools.partial(connect, options=options)
         # A connection carries up to 1,024 calls, so those that wait have one of their own.
-        self._channels = [[self._connect(each) for _ in "12"] for each in self._addresses]
+        self._channels: list[list[Any]] = [
+            [self._connect(each) for _ in "12"] for each in self._addresses
+        ]
         self._name = f"{socket.gethostname()[:100]}:{os.getpid()}"
         self._traces = traces
         self._settling: set[Future[None]] = set()
@@ -273,6 +275,6 @@ class Connection:
         is_local = re.match(r"unix:/|(localhost|127(\.\d+){3}|\[::1\]):", address)
         return self._is_private or bool(is_local)
 
-    def _metadata(self) -> list[tuple[str, str]]:
+    def _metadata(self) -> tuple[tuple[str, str], ...]:
         token = self._token.read_text() if isinstance(self._token, Path) else self._token
-        return [("authorization", f"Bearer {token.strip()}")] if token else []
+        return (("authorization", f"Bearer {token.strip()}"),) if token else ()

@@ -10,7 +10,7 @@ import random
 import re
 import time
 import uuid
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable
 from importlib.resources import files
 from typing import Any
 
@@ -90,7 +90,7 @@ class TupletError(Exception):
         self.message = message
         self.fix: str = fix or row.get("action", "")
         self.retry_after = 0.0
-        self.condition: Sequence[Any] | None = None
+        self.condition: Any = None
         # The position of the change that has failed in a commit.
         self._change: int | None = None
         # The place in a wait queue of a transaction that must wait.
@@ -102,7 +102,8 @@ def status_error(status: Any) -> TupletError:
     """The error in a Status message."""
     info, retry = message("google.rpc.ErrorInfo")(), message("google.rpc.RetryInfo")()
     for detail in status.details:
-        detail.Unpack(info) or detail.Unpack(retry)
+        if not detail.Unpack(info):
+            detail.Unpack(retry)
     # Only a server that is older than this package does not know a part of its requests.
     is_older = info.reason in ("UNKNOWN_FIELD", "ENUM_UNKNOWN")
     error = TupletError("NEEDS_UPGRADE" if is_older else info.reason, status.message)

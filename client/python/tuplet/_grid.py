@@ -6,17 +6,21 @@ import math
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Generic
+
+from typing_extensions import NamedTuple
 
 from ._awaiting import must_await
 from ._contract import TupletError, log, names, number
-from ._named import declared_tag, defined, definitions_of, is_type, normalized, path_of
+from ._named import T, declared_tag, defined, definitions_of, is_type, normalized, path_of
 from ._scopes import check_not_own_job
 from ._space_calls import SpaceCalls
 from ._values import (
     Field,
     Fields,
     Seconds,
+    Tag,
+    Template,
     duration_of,
     max_of,
     plain,
@@ -34,10 +38,10 @@ _UNITS_MS = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 _PERIOD_MS_MAX = 3_155_760_000_000
 
 
-class Page(NamedTuple):
+class Page(NamedTuple, Generic[T]):
     """A page of matches. `cursor` fetches the next page, or is None on the last one."""
 
-    tuples: list[Fields]
+    tuples: list[T]
     cursor: str | None
 
 
@@ -45,34 +49,34 @@ class Page(NamedTuple):
 class Queries(ABC):
     """The reads that a space and a transaction have in common."""
 
-    async def get(self, tag: Any, key: Any) -> Fields | None:
+    async def get(self, tag: Tag[T], key: Any) -> T | None:
         """Returns the tuple with a key, even if it is not ready, or else None.
 
         For a key of several fields, pass a list of their values.
         """
         return (await self.get_many(tag, [key]))[0]
 
-    async def get_many(self, tag: Any, keys: Sequence[Any]) -> list[Fields | None]:
+    async def get_many(self, tag: Tag[T], keys: Sequence[Any]) -> list[T | None]:
         """Like `get`, but reads up to 1,000 keys atomically. Returns a tuple or None for each."""
         if isinstance(keys, (str, bytes)):
             raise TypeError(f"expected a list of keys, got {keys!r}")
         if not keys:
             return []
         answer = await self._call("Get", tag=tag_value(tag), keys=map(value_of, keys))
-        tuples: list[Fields | None] = [self._decode(each, tag) for each in answer.found]
+        tuples: list[T | None] = [self._decode(each, tag) for each in answer.found]
         for position in answer.missing:
             tuples.insert(position, None)
         return tuples
 
     async def read_many(
         self,
-        template: Sequence[Any],
+        template: Template[T],
         *,
         limit: int | None = None,
         states: Iterable[str] = (),
         order_by: Field | None = None,
         descending: bool = False,
-    ) -> list[Fields]:
+    ) -> list[T]:
         """Returns all matching tuples, or the first `limit` of them.
 
         Fails with REQUEST_TOO_LARGE beyond 1,000 tuples or 3.25 MiB: use `read_page` for those.
@@ -81,38 +85,32 @@ class Queries(ABC):
         answer = await self._call("Read", limit=max_of(limit), **search)
         return [self._decode(each, template) for each in answer.found]
 
-    async def count(self, template: Sequence[Any] = (...,), *, states: Iterable[str] = ()) -> int:
+    async def count(self, template: Template = (...,), *, states: Iterable[str] = ()) -> int:
         """Returns the number of matching tuples, by default in all `states` but "handed"."""
         request = {"template": template_of(template), "states": states_of(states)}
         return int((await self._call("Count", **request)).count)
 
-    async def sum(
-        self, template: Sequence[Any], field: Field, *, states: Iterable[str] = ()
-    ) -> Any:
+    async def sum(self, template: Template, field: Field, *, states: Iterable[str] = ()) -> Any:
         """Adds up the numbers in a field of the tuples that `count` would count, on the server."""
         return await self._aggregate("sum", template, field, states)
 
-    async def min(
-        self, template: Sequence[Any], field: Field, *, states: Iterable[str] = ()
-    ) -> Any:
+    async def min(self, template: Template, field: Field, *, states: Iterable[str] = ()) -> Any:
         """Like `sum`, for the lowest value of any type. Returns None if no match has one."""
         return await self._aggregate("min", template, field, states)
 
-    async def max(
-        self, template: Sequence[Any], field: Field, *, states: Iterable[str] = ()
-    ) -> Any:
+    async def max(self, template: Template, field: Field, *, states: Iterable[str] = ()) -> Any:
         """Like `min`, for the highest value."""
         return await self._aggregate("max", template, field, states)
 
     async def _aggregate(
-        self, kind: str, template: Sequence[Any], field: Field, states: Iterable[str]
+        self, kind: str, template: Template, field: Field, states: Iterable[str]
     ) -> Any:
         request = {"template": template_of(template), "states": states_of(states)}
         request.update(kind=number("AggregateKind", kind), field=path_of(template, field))
         answer = await self._call("Aggregate", **request)
         return plain(answer.value) if answer.HasField("value") else None
 
-    def _decode(self, stored: Any, source: object) -> Fields:
+    def _decode(self, stored: Any, source: Template[T] | Tag[T]) -> T:
         return plain_tuple(stored.tuple, source)
 
     @abstractmethod
@@ -221,7 +219,7 @@ class Grid(SpaceCalls, Queries):
             check_not_own_job(answer.written.tuple_id)
 
     async def update(
-        self, template: Sequence[Any], values: Mapping[Any, Any] | None = None, /, **named: Any
+        self, template: Template, values: Mapping[Any, Any] | None = None, /, **named: Any
     ) -> bool:
         """Atomically sets fields of one match. Returns False if no tuple matches.
 
@@ -241,7 +239,7 @@ class Grid(SpaceCalls, Queries):
 
     async def increment(
         self,
-        template: Sequence[Any],
+        template: Template,
         field: Field,
         delta: float = 1,
         *,
@@ -265,14 +263,14 @@ class Grid(SpaceCalls, Queries):
 
     async def read_page(
         self,
-        template: Sequence[Any],
+        template: Template[T],
         *,
         limit: int = 1_000,
         cursor: str | None = None,
         states: Iterable[str] = (),
         order_by: Field | None = None,
         descending: bool = False,
-    ) -> Page:
+    ) -> Page[T]:
         """Returns up to `limit` matches, as many as fit into 3.25 MiB, and a cursor.
 
         Until the cursor is None, pass it with the same query for the next page. It never expires.
@@ -303,13 +301,13 @@ def delete_of(tag: Any, key: Any) -> dict[str, Any]:
     return {"delete": {"tag": tag_value(tag), "key": value_of(key)}}
 
 
-def increment_of(template: Sequence[Any], field: Field, delta: float, wait: bool) -> dict[str, Any]:
+def increment_of(template: Template, field: Field, delta: float, wait: bool) -> dict[str, Any]:
     """Encodes an increment as a Change."""
     target = {"template": template_of(template), "field_index": _position_of(template, field)}
     return {"increment": {**target, "delta": value_of(delta), "will_wait": wait}}
 
 
-def update_of(template: Sequence[Any], values: Mapping[Any, Any]) -> dict[str, Any]:
+def update_of(template: Template, values: Mapping[Any, Any]) -> dict[str, Any]:
     """Encodes an update as a Change."""
     if not values:
         raise ValueError("an update needs at least one field")
@@ -320,7 +318,7 @@ def update_of(template: Sequence[Any], values: Mapping[Any, Any]) -> dict[str, A
     return {"update": {"template": template_of(template), "fields": fields}}
 
 
-def _position_of(template: Sequence[Any], field: Field) -> int:
+def _position_of(template: Template, field: Field) -> int:
     position = path_of(template, field)
     if not position.isdigit():
         raise ValueError(f"field must be the name or position of a whole field, got {field!r}")

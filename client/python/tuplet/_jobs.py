@@ -5,16 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
-from typing import Any
+from typing import Any, Generic
 
 from ._awaiting import must_await
 from ._contract import names, new_id, number
 from ._grid import Grid
+from ._named import T
 from ._scopes import check_scope
 from ._step_results import decode_result
 from ._values import (
     Fields,
     Seconds,
+    Template,
     duration_of,
     plain_tuple,
     states_of,
@@ -45,7 +47,7 @@ class Attempt:
 
 
 @dataclass(frozen=True)
-class FinishedJob:
+class FinishedJob(Generic[T]):
     """A finished job.
 
     Attributes:
@@ -56,7 +58,7 @@ class FinishedJob:
     """
 
     id: int
-    tuple: Fields
+    tuple: T
     outcome: str
     written_at: datetime
     ended_at: datetime
@@ -74,7 +76,7 @@ class Jobs:
 
     async def redrive(
         self,
-        template: Sequence[Any] | int,
+        template: Template | int,
         *,
         retry_in: Seconds | None = None,
         states: Iterable[str] | None = None,
@@ -105,14 +107,14 @@ class Jobs:
 
     async def history(
         self,
-        template: Sequence[Any] = (...,),
+        template: Template[T] = (...,),
         *,
         since: datetime | timedelta | None = None,
         until: datetime | timedelta | None = None,
         outcomes: Iterable[str] | None = None,
         containing: Any = ...,
         limit: int | None = None,
-    ) -> list[FinishedJob]:
+    ) -> list[FinishedJob[T]]:
         """Returns matching finished jobs, newest first. The space must keep them (`--keep-done`).
 
             for job in await space.jobs.history(("order", 17, ...), since=timedelta(days=7)):
@@ -128,7 +130,7 @@ class Jobs:
         if limit is not None and limit < 1:
             raise ValueError(f"limit must be at least 1, got {limit}")
         request = self._search(template, since, until, outcomes, containing)
-        jobs: list[FinishedJob] = []
+        jobs: list[FinishedJob[T]] = []
         while True:
             request["limit"] = 1000 if limit is None else min(limit - len(jobs), 1000)
             page = await self._space._client._call("SearchHistory", **request)
@@ -139,7 +141,7 @@ class Jobs:
 
     async def remove_history(
         self,
-        template: Sequence[Any],
+        template: Template,
         *,
         since: datetime | timedelta | None = None,
         until: datetime | timedelta | None = None,
@@ -162,7 +164,7 @@ class Jobs:
 
     def _search(
         self,
-        template: Sequence[Any],
+        template: Template,
         since: datetime | timedelta | None,
         until: datetime | timedelta | None,
         outcomes: Iterable[str] | None,
@@ -206,7 +208,7 @@ class Schedule:
     name: str
     when: str | timedelta
     time_zone: str
-    tuple: Fields
+    tuple: tuple[Any, ...]
     next: datetime | None
 
 
@@ -257,7 +259,7 @@ class Schedules:
         return bool((await self._space._call("DeleteSchedule", name=name)).deleted)
 
 
-def finished_job(job: Any, template: object = None) -> FinishedJob:
+def finished_job(job: Any, template: Template[T] = ()) -> FinishedJob[T]:
     return FinishedJob(
         id=job.stored.tuple_id,
         tuple=plain_tuple(job.stored.tuple, template),

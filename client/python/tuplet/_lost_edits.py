@@ -7,7 +7,7 @@ from typing import Any
 
 from ._contract import warn_once
 from ._named import fields_by_name, is_type
-from ._values import Field, Fields, first_of
+from ._values import Field, first_of
 
 
 class LostEdits:
@@ -15,14 +15,14 @@ class LostEdits:
 
     def __init__(self) -> None:
         # By its `id`: each tuple that was read, and a copy as it was read or last written.
-        self._copies: dict[int, tuple[Fields, Mapping[Field, Any]]] = {}
+        self._copies: dict[int, tuple[Any, Mapping[Field, Any]]] = {}
         # The tags and fields of the tuples that the run has built and written, and of its updates.
         self._stored: list[tuple[Any, Mapping[Field, Any]]] = []
 
-    def on_read(self, fields: Fields) -> None:
+    def on_read(self, fields: Any) -> None:
         self._copies[id(fields)] = fields, _copy(_values(fields))
 
-    def on_written(self, fields: Fields) -> None:
+    def on_written(self, fields: Any) -> None:
         if id(fields) in self._copies:
             self.on_read(fields)
         else:
@@ -43,7 +43,7 @@ class LostEdits:
                     warn_once(f"a transaction has changed {field}; to store that, call tx.put")
 
 
-def _values(fields: Fields) -> Mapping[Any, Any]:
+def _values(fields: Any) -> Mapping[Any, Any]:
     return fields_by_name(fields) if is_type(type(fields)) else dict(enumerate(fields))
 
 

@@ -7,12 +7,18 @@ import types
 import unicodedata
 from datetime import datetime
 from functools import cache
-from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
+from typing import Any, Generic, Literal, TypeGuard, Union, get_args, get_origin, get_type_hints
 from weakref import WeakSet
+
+from typing_extensions import TypeVar
 
 from ._contract import TupletError
 
-KINDS = {
+T = TypeVar("T", default=Any)
+"""The class of a tuple. Any for a plain one."""
+T_co = TypeVar("T_co", default=Any, covariant=True)
+
+KINDS: dict[Any, str] = {
     bool: "bool",
     int: "int",
     float: "number",
@@ -28,13 +34,23 @@ defined: WeakSet[type] = WeakSet()
 """The classes that a server has accepted. Another one could have its fields in the wrong order."""
 
 
-class Where(tuple[Any, ...]):
-    """A template for a dataclass: see `where`."""
+class Where(Generic[T_co]):
+    """A template whose matches are instances of a class: see `where`.
 
-    type: type
+    It is not a sequence, because mypy would then take it for a plain template, and infer Any.
+    """
+
+    def __init__(self, cls: type[T_co], fields: tuple[Any, ...]) -> None:
+        self.type, self.fields = cls, fields
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Where) and (self.type, self.fields) == (other.type, other.fields)
+
+    def __repr__(self) -> str:
+        return repr(self.fields)
 
 
-def where(cls: type, /, **conditions: Any) -> Where:
+def where(cls: type[T], /, **conditions: Any) -> Where[T]:
     """Returns a template for a dataclass. Its matches are instances of that class.
 
         await space.take(tuplet.where(Seat, state="free", price=tuplet.at_most(50)))
@@ -43,15 +59,12 @@ def where(cls: type, /, **conditions: Any) -> Where:
     """
     if not is_type(cls):
         raise TypeError(f"expected a dataclass such as Seat, got {cls!r}")
-    last = max((position_of(cls, name) for name in conditions), default=0)
-    template = Where(
-        (tag_of(cls), *(conditions.get(name, Any) for name in names_of(cls)[:last]), ...)
-    )
-    template.type = cls
-    return template
+    fields = {position_of(cls, name): each for name, each in conditions.items()}
+    leading = (fields.get(position, Any) for position in range(1, max(fields, default=0) + 1))
+    return Where(cls, (tag_of(cls), *leading, ...))
 
 
-def is_type(tag: object) -> bool:
+def is_type(tag: object) -> TypeGuard[type]:
     return isinstance(tag, type) and dataclasses.is_dataclass(tag)
 
 
@@ -107,6 +120,12 @@ def as_fields(given: Any) -> Any:
         if not name.startswith("_") and not hasattr(cls, name):
             position_of(cls, name)
     return (tag_of(cls), *fields_by_name(given).values(), *newer_fields(given))
+
+
+def as_found(fields: Any, source: object) -> Any:
+    """A plain tuple in the form of the template or the tag that has found it."""
+    cls = type_of(source)
+    return fields if cls is None else as_instance(cls, fields)
 
 
 def as_instance(cls: type, fields: tuple[Any, ...]) -> Any:
@@ -166,7 +185,7 @@ def definitions_of(cls: type) -> list[dict[str, Any]]:
 
 
 @cache
-def names_of(cls: type) -> list[str]:
+def names_of(cls: Any) -> list[str]:
     return [field.name for field in dataclasses.fields(cls)]
 
 

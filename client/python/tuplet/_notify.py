@@ -11,7 +11,7 @@ from contextlib import aclosing, suppress
 from copy import copy
 from dataclasses import dataclass
 from datetime import datetime, timezone
-from typing import Any
+from typing import Any, Generic
 
 import grpc
 from google.protobuf.message import DecodeError
@@ -19,20 +19,21 @@ from google.protobuf.message import DecodeError
 from ._awaiting import must_await
 from ._connection import Connection
 from ._contract import TupletError, message, names, number, pause_after
+from ._named import T
 from ._space_calls import SpaceCalls
-from ._values import Fields, plain_tuple, template_of
+from ._values import Template, plain_tuple, template_of
 
 
 @dataclass(frozen=True)
-class Event:
+class Event(Generic[T]):
     """What happened to a tuple: see `Space.notify`."""
 
     kind: str
-    tuple: Fields
+    tuple: T
     """The tuple. Empty if the kind is `synced` or `restarted`."""
     id: int
     """The id of the tuple, which stays the same if it is replaced."""
-    old: Fields | None
+    old: T | None
     """The old tuple, if the kind is `replaced`."""
     reason: str
     """Why the job failed, if the kind is `failed` or `dead`."""
@@ -60,7 +61,7 @@ class Readers:
         self._space = space
 
     async def create(
-        self, name: str, template: Sequence[Any] | None = None, *, kinds: Iterable[str] = ()
+        self, name: str, template: Template | None = None, *, kinds: Iterable[str] = ()
     ) -> None:
         """Creates a reader, unless it exists. For `kinds`, see `Space.notify`.
 
@@ -83,10 +84,10 @@ class Readers:
         return bool((await self._space._call("RemoveReader", name=name)).deleted)
 
 
-class Subscription(AsyncIterator[Event]):
+class Subscription(AsyncIterator[Event[T]]):
     """The events of `Space.notify`, for an `async for` loop."""
 
-    def __init__(self, client: Connection, request: Any, template: object, start: str) -> None:
+    def __init__(self, client: Connection, request: Any, template: Template[T], start: str) -> None:
         # The request that continues after the last event, without its space and template.
         self._start = _start_of(start)
         self._events = _events_of(client, request, self._start, template)
@@ -101,8 +102,8 @@ class Subscription(AsyncIterator[Event]):
             return "all"
         return base64.urlsafe_b64encode(self._start.SerializeToString()).decode().rstrip("=")
 
-    async def __anext__(self) -> Event:
-        event: Event = await anext(self._events)
+    async def __anext__(self) -> Event[T]:
+        event: Event[T] = await anext(self._events)
         return event
 
     async def aclose(self) -> None:
@@ -122,7 +123,7 @@ def _start_of(text: str) -> Any:
 
 
 async def _events_of(
-    client: Connection, wanted: Any, start: Any, template: object
+    client: Connection, wanted: Any, start: Any, template: Template
 ) -> AsyncGenerator[Any, None]:
     """Yields None when the stream has begun, and then its events. Moves `start` past each one."""
     failures, has_begun = 0, False
@@ -196,7 +197,7 @@ def _notice(kind: str) -> Event:
     return Event(kind, (), 0, None, "", datetime.now(timezone.utc))
 
 
-def _whole(revision: list[Any], template: object) -> Iterator[tuple[Any, Event]]:
+def _whole(revision: list[Any], template: Template) -> Iterator[tuple[Any, Event]]:
     old = None
     for event in revision:
         if event.HasField("old"):

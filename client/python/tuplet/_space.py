@@ -5,20 +5,27 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, TypeVar, overload
 
+from typing_extensions import Unpack
+
 from ._awaiting import must_await
 from ._claim import Claim
 from ._connection import Connection
 from ._contract import message, new_id, number
 from ._grid import Grid, delete_of
 from ._jobs import Jobs, Schedules
+from ._named import T, Where
 from ._notify import Readers, Subscription
 from ._scopes import check_scope
 from ._session import Sessions
+from ._threads import Result
 from ._transaction import Transaction, transact
 from ._values import (
     Field,
     Fields,
+    Order,
+    Search,
     Seconds,
+    Template,
     duration_of,
     limit_of,
     max_of,
@@ -30,9 +37,17 @@ from ._values import (
     tuple_of,
 )
 from ._wait_queues import WaitQueues, wait_queues_of
-from ._worker import Worker
+from ._worker import AsyncHandler, BatchHandler, PlainHandler, Worker, WorkerOptions
 
-T = TypeVar("T")
+R = TypeVar("R")
+
+
+class ClaimOptions(Order, total=False):
+    """See `Space.claim`."""
+
+    claim_timeout: Seconds | None
+    max_errors: int | None
+    max_crashes: int | None
 
 
 @must_await
@@ -86,33 +101,20 @@ class Space(Grid):
         await self._write(tuples, lease, delay)
 
     @overload
-    async def read(
-        self,
-        template: Sequence[Any],
-        *,
-        states: Iterable[str] = (),
-        order_by: Field | None = None,
-        descending: bool = False,
-    ) -> Fields: ...
+    async def read(self, template: Template[T], **search: Unpack[Search]) -> T: ...
     @overload
     async def read(
-        self,
-        template: Sequence[Any],
-        *,
-        wait: Seconds | None,
-        states: Iterable[str] = (),
-        order_by: Field | None = None,
-        descending: bool = False,
-    ) -> Fields | None: ...
+        self, template: Template[T], *, wait: Seconds | None, **search: Unpack[Search]
+    ) -> T | None: ...
     async def read(
         self,
-        template: Sequence[Any],
+        template: Template[T],
         *,
         wait: Seconds | None = None,
         states: Iterable[str] = (),
         order_by: Field | None = None,
         descending: bool = False,
-    ) -> Fields | None:
+    ) -> T | None:
         """Waits for a matching tuple, and returns it without removing it.
 
         Args:
@@ -130,13 +132,13 @@ class Space(Grid):
 
     async def read_if_exists(
         self,
-        template: Sequence[Any],
+        template: Template[T],
         *,
         id: int | None = None,
         states: Iterable[str] = (),
         order_by: Field | None = None,
         descending: bool = False,
-    ) -> Fields | None:
+    ) -> T | None:
         """Like `read`, but returns None if nothing matches now.
 
         Args:
@@ -150,26 +152,19 @@ class Space(Grid):
         return plain_tuple(found[0].tuple, template) if found else None
 
     @overload
-    async def take(
-        self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
-    ) -> Fields: ...
+    async def take(self, template: Template[T], **order: Unpack[Order]) -> T: ...
     @overload
     async def take(
-        self,
-        template: Sequence[Any],
-        *,
-        wait: Seconds | None,
-        order_by: Field | None = None,
-        descending: bool = False,
-    ) -> Fields | None: ...
+        self, template: Template[T], *, wait: Seconds | None, **order: Unpack[Order]
+    ) -> T | None: ...
     async def take(
         self,
-        template: Sequence[Any],
+        template: Template[T],
         *,
         wait: Seconds | None = None,
         order_by: Field | None = None,
         descending: bool = False,
-    ) -> Fields | None:
+    ) -> T | None:
         """Waits for a matching tuple, removes it and returns it. No other call gets the same tuple.
 
         If the call is cancelled, for example by `asyncio.timeout`, the tuple stays in the space.
@@ -184,14 +179,20 @@ class Space(Grid):
         return plain_tuple(found[0].tuple, template) if found else None
 
     async def take_if_exists(
-        self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
-    ) -> Fields | None:
+        self, template: Template[T], *, order_by: Field | None = None, descending: bool = False
+    ) -> T | None:
         """Like `take`, but returns None if nothing matches now."""
         return await self.take(template, wait=0, order_by=order_by, descending=descending)
 
+    @overload
+    async def claim(self, template: Template[T], **options: Unpack[ClaimOptions]) -> Claim[T]: ...
+    @overload
+    async def claim(
+        self, template: Template[T], *, wait: Seconds | None, **options: Unpack[ClaimOptions]
+    ) -> Claim[T] | None: ...
     async def claim(
         self,
-        template: Sequence[Any],
+        template: Template[T],
         *,
         wait: Seconds | None = None,
         claim_timeout: Seconds | None = None,
@@ -199,7 +200,7 @@ class Space(Grid):
         max_crashes: int | None = None,
         order_by: Field | None = None,
         descending: bool = False,
-    ) -> Claim | None:
+    ) -> Claim[T] | None:
         """Like `take`, but the tuple is put back unless you complete it. Options: see `worker`."""
         options = _claim_options(claim_timeout, max_errors, max_crashes)
         order = order_of(template, order_by, descending)
@@ -207,7 +208,7 @@ class Space(Grid):
 
     async def claim_many(
         self,
-        template: Sequence[Any],
+        template: Template[T],
         *,
         min: int = 0,
         limit: int = 1_000,
@@ -217,7 +218,7 @@ class Space(Grid):
         max_crashes: int | None = None,
         order_by: Field | None = None,
         descending: bool = False,
-    ) -> list[Claim]:
+    ) -> list[Claim[T]]:
         """Like `claim`, for up to `limit` matches. Each claim ends separately.
 
         It waits only with `min` or `wait`. With `min`, it claims at least that many, or none.
@@ -231,12 +232,12 @@ class Space(Grid):
 
     @overload
     async def transact(
-        self, function: Callable[[Transaction], Awaitable[T]], *, wait: Seconds | None = None
-    ) -> T: ...
+        self, function: Callable[[Transaction], Awaitable[R]], *, wait: Seconds | None = None
+    ) -> R: ...
     @overload
     async def transact(
-        self, function: Callable[[Transaction], T], *, wait: Seconds | None = None
-    ) -> T: ...
+        self, function: Callable[[Transaction], Result[R]], *, wait: Seconds | None = None
+    ) -> R: ...
     async def transact(
         self, function: Callable[[Transaction], Any], *, wait: Seconds | None = None
     ) -> Any:
@@ -261,7 +262,7 @@ class Space(Grid):
 
     async def cancel(
         self,
-        template: Sequence[Any] | int,
+        template: Template | int,
         *,
         reason: str = "",
         states: Iterable[str] | None = None,
@@ -297,7 +298,7 @@ class Space(Grid):
         """
         if key is not ... and id is None and not reason and states is None:
             return int((await self._change(delete_of(target, key))).deleted)
-        if key is ... and id is None and isinstance(target, (tuple, list)):
+        if key is ... and id is None and isinstance(target, (tuple, list, Where)):
             return await self.jobs._end("delete", target, reason, states)
         if key is ... and id is not None and target is ...:
             return await self.jobs._end("delete", id, reason, states)
@@ -305,11 +306,11 @@ class Space(Grid):
 
     async def notify(
         self,
-        template: Sequence[Any] = (...,),
+        template: Template[T] = (...,),
         *,
         kinds: Iterable[str] = (),
         start: str = "now",
-    ) -> Subscription:
+    ) -> Subscription[T]:
         """Streams the events of matching tuples.
 
             async for event in await space.notify(("order", ...)):
@@ -336,9 +337,36 @@ class Space(Grid):
         await anext(events)  # The stream has begun.
         return events
 
+    @overload
     def worker(
         self,
-        template: Sequence[Any],
+        template: Template[T],
+        handler: PlainHandler[T],
+        *,
+        batch: None = None,
+        **options: Unpack[WorkerOptions[T]],
+    ) -> Worker: ...
+    @overload
+    def worker(
+        self,
+        template: Template[T],
+        handler: AsyncHandler[T],
+        *,
+        batch: None = None,
+        **options: Unpack[WorkerOptions[T]],
+    ) -> Worker: ...
+    @overload
+    def worker(
+        self,
+        template: Template[T],
+        handler: BatchHandler[T],
+        *,
+        batch: int,
+        **options: Unpack[WorkerOptions[T]],
+    ) -> Worker: ...
+    def worker(
+        self,
+        template: Template,
         handler: Callable[[Any], Any],
         *,
         concurrency: int = 1,
@@ -416,8 +444,8 @@ class Space(Grid):
         return await self._sessions.take(wait, **request)
 
     async def _claim(
-        self, template: Sequence[Any], wait: Seconds | None, options: Any, **request: Any
-    ) -> list[Claim]:
+        self, template: Template[T], wait: Seconds | None, options: Any, **request: Any
+    ) -> list[Claim[T]]:
         found = await self._take(template_of(template), wait, claim_options=options, **request)
         encoded = message("tuplet.v1.ClaimOptions")(**options)
         return [Claim(self, each, encoded, template) for each in found]
@@ -438,7 +466,7 @@ class Space(Grid):
         return answer
 
     async def wait_queues(
-        self, template: Sequence[Any] | None = None, *, job: int | None = None, limit: int = 20
+        self, template: Template | None = None, *, job: int | None = None, limit: int = 20
     ) -> WaitQueues:
         """Shows the things that jobs and transactions wait for, with their supply and waiters.
 

@@ -6,15 +6,17 @@ import asyncio
 import contextvars
 import functools
 import inspect
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from concurrent.futures import Future
 from queue import SimpleQueue
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar
 
 from ._failure import Discarded, Suspended
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Result: TypeAlias = Awaitable[T] | T
+"""What a plain or an async function returns. mypy infers T only after an overload for Awaitable."""
 
 # In a blocking take: whether the calling thread has got its result.
 delivery: contextvars.ContextVar[Future[bool] | None] = contextvars.ContextVar(

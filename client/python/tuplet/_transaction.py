@@ -6,7 +6,7 @@ import asyncio
 import math
 import random
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, NoReturn, Protocol
 
@@ -15,6 +15,7 @@ from ._contract import TupletError
 from ._failure import Discarded
 from ._grid import Queries, delete_of, increment_of, put_of, update_of
 from ._lost_edits import LostEdits
+from ._named import T
 from ._scopes import current_transaction
 from ._space_calls import SpaceCalls
 from ._threads import block_in, blocking, resolved
@@ -22,6 +23,8 @@ from ._values import (
     Field,
     Fields,
     Seconds,
+    Tag,
+    Template,
     duration_of,
     first_of,
     max_of,
@@ -70,10 +73,10 @@ class Transaction(Queries):
         # The check of the last flush, and how many changes and checks the servers keep.
         self._flushed = b"", 0, 0
         # By the position of a change that can fail: its template or tuple.
-        self._conditions: dict[int, Sequence[Any]] = {}
+        self._conditions: dict[int, Template | Fields] = {}
         self._claims: list[Completable] = []
         # By its `id`: each tuple that was read or taken, and its StoredTuple.
-        self._found: dict[int, tuple[Fields, Any]] = {}
+        self._found: dict[int, tuple[object, Any]] = {}
         self._cancelled: set[int] = set()
         self._edits = LostEdits()
         # One read runs after the other, so that two takes do not find the same tuple.
@@ -83,8 +86,8 @@ class Transaction(Queries):
         self._discarded: Discarded | None = None
 
     async def read(
-        self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
-    ) -> Fields:
+        self, template: Template[T], *, order_by: Field | None = None, descending: bool = False
+    ) -> T:
         """Returns a match. If there is none, or earlier waiters get it, waits in a wait queue.
 
         That discards this run. The function runs again when its turn comes, or when something
@@ -98,34 +101,34 @@ class Transaction(Queries):
         return self._decode(answer.found[0], template)
 
     async def read_if_exists(
-        self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
-    ) -> Fields | None:
+        self, template: Template[T], *, order_by: Field | None = None, descending: bool = False
+    ) -> T | None:
         """Like `read`, but returns None instead of waiting."""
         found = await self.read_many(template, limit=1, order_by=order_by, descending=descending)
         return found[0] if found else None
 
     async def take(
-        self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
-    ) -> Fields:
+        self, template: Template[T], *, order_by: Field | None = None, descending: bool = False
+    ) -> T:
         """Returns a match, and removes it at the commit. If there is none, waits like `read`."""
         return (await self._take(template, 1, 1, order_of(template, order_by, descending)))[0]
 
     async def take_if_exists(
-        self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
-    ) -> Fields | None:
+        self, template: Template[T], *, order_by: Field | None = None, descending: bool = False
+    ) -> T | None:
         """Like `take`, but returns None instead of waiting."""
         found = await self._take(template, 0, 1, order_of(template, order_by, descending))
         return found[0] if found else None
 
     async def take_many(
         self,
-        template: Sequence[Any],
+        template: Template[T],
         *,
         min: int = 0,
         limit: int | None = None,
         order_by: Field | None = None,
         descending: bool = False,
-    ) -> list[Fields]:
+    ) -> list[T]:
         """Takes all matches, or up to `limit`. Waits like `read` until it gets `min` at once."""
         most = _ANSWER_MAX if limit is None else limit
         if not 0 <= min <= most:
@@ -144,7 +147,7 @@ class Transaction(Queries):
             raise TupletError("REQUEST_INVALID", text, "Read first.")
         self._discard(TupletError("TUPLE_MISSING", "nothing has changed that the transaction read"))
 
-    async def cancel(self, template: Sequence[Any] | Fields, *, reason: str = "") -> int:
+    async def cancel(self, template: Any, *, reason: str = "") -> int:
         """Cancels up to 1,000 matching jobs at the commit, and returns their number.
 
         Jobs that are already ending do not count, so of several transactions only one gets a job.
@@ -189,7 +192,7 @@ class Transaction(Queries):
         self._edits.on_written(fields)
 
     def update(
-        self, template: Sequence[Any], values: Mapping[Any, Any] | None = None, /, **named: Any
+        self, template: Template, values: Mapping[Any, Any] | None = None, /, **named: Any
     ) -> None:
         """See `Space.update`. If no tuple matches at the commit, raises CONDITION_FAILED there."""
         values = {**(values or {}), **named}
@@ -201,7 +204,7 @@ class Transaction(Queries):
         self._add(delete_of(tag, key))
 
     def increment(
-        self, template: Sequence[Any], field: Field, delta: float = 1, *, wait: bool = False
+        self, template: Template, field: Field, delta: float = 1, *, wait: bool = False
     ) -> None:
         """Adds `delta` to a field of a match. It reads nothing, so it causes no conflict.
 
@@ -219,18 +222,18 @@ class Transaction(Queries):
         self._add({"complete": claim._claim_token})
         self._claims.append(claim)
 
-    def _add(self, change: dict[str, Any], condition: Sequence[Any] | None = None) -> None:
+    def _add(self, change: dict[str, Any], condition: Template | Fields | None = None) -> None:
         self._check()
         if condition is not None:
             self._conditions[len(self._changes)] = condition
         self._changes.append(change)
 
-    def _decode(self, stored: Any, source: object) -> Fields:
+    def _decode(self, stored: Any, source: Template[T] | Tag[T]) -> T:
         fields = self._note(stored, source)
         self._edits.on_read(fields)
         return fields
 
-    def _note(self, stored: Any, source: object) -> Fields:
+    def _note(self, stored: Any, source: Template[T] | Tag[T]) -> T:
         fields = plain_tuple(stored.tuple, source)
         self._found[id(fields)] = fields, stored
         return fields
@@ -240,10 +243,10 @@ class Transaction(Queries):
         return self._found.get(id(value), (None, None))[1]
 
     async def _take(
-        self, template: Sequence[Any], least: int, limit: int | None, order: Any
-    ) -> list[Fields]:
+        self, template: Template[T], least: int, limit: int | None, order: Any
+    ) -> list[T]:
         request = {"template": template_of(template), "order": order, "for_take": True}
-        taken: list[Fields] = []
+        taken: list[T] = []
         while True:  # An answer can end early, because of its size or a preferred alternative.
             left = _ANSWER_MAX if limit is None else limit - len(taken)
             lacking = max(0, least - len(taken))
@@ -346,7 +349,7 @@ class Transaction(Queries):
         return None
 
 
-def _missing(template: Sequence[Any] | None, place: bytes) -> TupletError:
+def _missing(template: Template | None, place: bytes) -> TupletError:
     """Why a run waits. It is raised if the wait times out."""
     text = (
         f"too few tuples are available for {template!r}: they are missing, reserved or not ready, "

@@ -4,23 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta, timezone
-from typing import Any, Union
+from typing import Any, ClassVar, Protocol, TypeAlias, TypedDict, Union
 
 from ._contract import message, number
 from ._named import (
     KINDS,
+    T,
     Where,
     as_fields,
-    as_instance,
+    as_found,
     class_of,
     is_type,
     path_of,
     tag_of,
-    type_of,
 )
 
 Matcher = message("tuplet.v1.Matcher")
-Template = message("tuplet.v1.Template")
 Tuple = message("tuplet.v1.Tuple")
 Value = message("tuplet.v1.Value")
 
@@ -28,11 +27,32 @@ Seconds = Union[float, timedelta]
 """A time span: a number of seconds, or a timedelta."""
 
 
-Fields = Any
-"""A tuple, or an instance of a dataclass."""
+class _Dataclass(Protocol):
+    __dataclass_fields__: ClassVar[dict[str, Any]]
+
+
+Fields: TypeAlias = Sequence[Any] | _Dataclass
+"""A tuple to write: a plain one, or an instance of a defined class."""
+
+Template: TypeAlias = Where[T] | Sequence[Any]
+"""The result of `where`, or a plain template."""
+
+Tag: TypeAlias = type[T] | str | float | bytes | datetime | list[Any] | dict[str, Any] | None
+"""A defined class, or the first field of a plain tuple."""
 
 Field = int | str
 """The name of a field, or its position from 0. A path into a dict can follow: `"4.city"`."""
+
+
+class Order(TypedDict, total=False):
+    """See `Space.read`."""
+
+    order_by: Field | None
+    descending: bool
+
+
+class Search(Order, total=False):
+    states: Iterable[str]
 
 
 class Timestamp(datetime):
@@ -129,27 +149,29 @@ def shown(tuple_id: int, fields: Fields) -> str:
     return f"tuple {tuple_id} ({tag})"
 
 
-def first_of(fields: Fields) -> Any:
-    """The tag of a tuple, or None if it is empty."""
+def first_of(fields: object) -> Any:
+    """The tag of a tuple or a template, or None if it is empty."""
+    fields = fields.fields if isinstance(fields, Where) else fields
     return next(iter(fields), None) if isinstance(fields, Sequence) else tag_of(class_of(fields))
 
 
-def plain_tuple(message: Any, source: object = None) -> Fields:
+def plain_tuple(message: Any, source: Template[T] | Tag[T] = None) -> T:
     """Decodes a tuple. `source` is the template or the tag that has found it."""
-    fields, cls = tuple(map(plain, message.fields)), type_of(source)
-    return fields if cls is None else as_instance(cls, fields)
+    found: T = as_found(tuple(map(plain, message.fields)), source)
+    return found
 
 
-def template_of(fields: Sequence[object]) -> Any:
+def template_of(template: Template) -> Any:
     """Encodes a template: values, types, `Any`, Matcher messages, and `...` at the end."""
+    fields = template.fields if isinstance(template, Where) else template
     if not isinstance(fields, (tuple, list)):
         raise TypeError(
             f'expected a template such as ("order", int) or tuplet.where(Order), got {fields!r}'
         )
     rest = len(fields) > 0 and fields[-1] is ...
     matchers = [_matcher_of(field) for field in (fields[:-1] if rest else fields)]
-    return Template(
-        alternatives=[{"matchers": matchers, "rest": rest, "pad": isinstance(fields, Where)}]
+    return message("tuplet.v1.Template")(
+        alternatives=[{"matchers": matchers, "rest": rest, "pad": isinstance(template, Where)}]
     )
 
 
@@ -207,7 +229,7 @@ def order_of(template: object, field: Field | None, descending: bool) -> dict[st
 
 
 def search_of(
-    template: Sequence[object], states: Iterable[str], order_by: Field | None, descending: bool
+    template: Template, states: Iterable[str], order_by: Field | None, descending: bool
 ) -> dict[str, Any]:
     """Encodes what a read looks for."""
     order = order_of(template, order_by, descending)

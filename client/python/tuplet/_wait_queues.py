@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import Any
 
-from ._values import Fields, plain, plain_tuple
+from ._values import plain, plain_tuple
 
 
 @dataclass(frozen=True)
@@ -25,7 +25,7 @@ class Waiter:
     """
 
     id: int | None
-    tuple: Fields | None
+    tuple: tuple[Any, ...] | None
     step: str | None
     template: Any
     count: int
@@ -60,8 +60,8 @@ class WaitQueue:
     blocked_since: datetime | None
     supply: int
     is_supply_truncated: bool
-    example: Fields | None
-    nearest: Fields | None
+    example: tuple[Any, ...] | None
+    nearest: tuple[Any, ...] | None
     differing_fields: list[int]
 
 

@@ -8,10 +8,12 @@ import inspect
 import random
 import sys
 import threading
-from collections.abc import AsyncIterator, Generator
+from collections.abc import AsyncIterator, Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
-from typing import Any
+from typing import Any, Generic, TypeAlias
+
+from typing_extensions import TypedDict
 
 from ._awaiting import all_awaited
 from ._claim import Batch, Claim, SyncBatch, SyncClaim, finished, whole
@@ -25,16 +27,35 @@ from ._failure import (
     failure_of,
     warn_of_suspension,
 )
+from ._named import T
 from ._scopes import current_handler
 from ._space_calls import SpaceCalls
 from ._stream import WorkStream, key_of
 from ._threads import guarded, resolved
-from ._values import duration_of, is_tuple, shown
+from ._values import Seconds, Template, duration_of, is_tuple, shown
 
 # A handler loses its slot this long after its claim. A worker that ends waits as long for it.
 _HANG_SECONDS = 5
 # In a handler: its worker.
 _current: contextvars.ContextVar[Worker | None] = contextvars.ContextVar("worker", default=None)
+
+PlainHandler: TypeAlias = Callable[[SyncClaim[T]], object]
+AsyncHandler: TypeAlias = Callable[[Claim[T]], object]
+BatchHandler: TypeAlias = Callable[[SyncBatch[T]], object] | Callable[[Batch[T]], object]
+
+
+class WorkerOptions(TypedDict, Generic[T], total=False):
+    """See `Space.worker`."""
+
+    concurrency: int
+    claim_timeout: Seconds | None
+    max_errors: int | None
+    max_crashes: int | None
+    deadline: Seconds | None
+    on_dead: PlainHandler[T] | AsyncHandler[T] | None
+    on_failure: Callable[[BaseException, Claim[T]], object] | None
+    batch_wait: Seconds | None
+    offline_timeout: Seconds
 
 
 class Worker:
@@ -49,7 +70,7 @@ class Worker:
         space: SpaceCalls,
         running: set[Worker],
         start: Any,
-        template: object,
+        template: Template,
         offline: float,
         handler: Any,
         on_dead: Any,
@@ -166,7 +187,8 @@ class Worker:
             claim._end(release={})
         elif error is None:
             try:
-                reply = claim._complete(() if outcome is None else outcome)
+                results: Any = () if outcome is None else outcome
+                reply = claim._complete(results)
                 reply.add_done_callback(lambda _: self._completed(claim, reply.result()))
             except Exception as rejected:
                 self._end(claim, rejected)

@@ -4,22 +4,30 @@ with tuplet.sync.connect("tuplet://127.0.0.1:7447") as client:
     client.space("default").write(("order", 17, {"sku": "A"}))
 """
 
+from __future__ import annotations
+
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import CancelledError
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, TypeVar, overload
+
+from typing_extensions import Unpack
 
 import tuplet
 from tuplet import _admin, _jobs, _notify
 from tuplet._claim import SyncBatch as Batch
 from tuplet._claim import SyncClaim as Claim
+from tuplet._connection import ConnectOptions
+from tuplet._named import T
+from tuplet._space import ClaimOptions
 from tuplet._threads import block, blocking, delivering, resolved
 from tuplet._transaction import SyncTransaction as Transaction
 from tuplet._transaction import with_sync
-from tuplet._values import Seconds
+from tuplet._values import Order, Search, Seconds, Template
+from tuplet._worker import AsyncHandler, BatchHandler, PlainHandler, WorkerOptions
 
-T = TypeVar("T")
+R = TypeVar("R")
 
 
 class _Blocking:
@@ -41,20 +49,21 @@ class _Blocking:
 class Client(_Blocking):
     """Connects to a cluster, with the arguments of `tuplet.connect`."""
 
-    def __init__(self, url: str | None = None, **options: Any) -> None:
+    def __init__(self, url: str | None = None, **options: Unpack[ConnectOptions]) -> None:
         self._client = tuplet.Client(url, **options)
         self.admin = Admin(self._client, self._client.admin)
         self._block(self._client.__aenter__)
 
-    def space(self, name: str) -> "Space":
+    def space(self, name: str) -> Space:
         """Returns a space."""
         return Space(self._client, self._client.space(name))
 
     def close(self) -> None:
         """Closes the client."""
-        self._client._closed or self._block(self._client.close)
+        if not self._client._closed:
+            self._block(self._client.close)
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -72,10 +81,8 @@ class Space(_Blocking):
 
     write = blocking(tuplet.Space.write)
     write_many = blocking(tuplet.Space.write_many)
-    read = blocking(tuplet.Space.read)
     read_if_exists = blocking(tuplet.Space.read_if_exists)
     read_many = blocking(tuplet.Space.read_many)
-    take = delivering(blocking(tuplet.Space.take))
     take_if_exists = delivering(blocking(tuplet.Space.take_if_exists))
     count = blocking(tuplet.Space.count)
     cancel = blocking(tuplet.Space.cancel)
@@ -93,24 +100,89 @@ class Space(_Blocking):
     max = blocking(tuplet.Space.max)
     wait_queues = blocking(tuplet.Space.wait_queues)
 
-    def transact(self, function: Callable[[Transaction], T], *, wait: Seconds | None = None) -> T:
+    def transact(self, function: Callable[[Transaction], R], *, wait: Seconds | None = None) -> R:
         """See `tuplet.Space.transact`. The function runs in the calling thread."""
-        result: T = self._block(self._inner.transact, with_sync(function), wait=wait)
+        result: R = self._block(self._inner.transact, with_sync(function), wait=wait)
         return result
 
-    def claim(self, template: Sequence[Any], **options: Any) -> Claim | None:
+    @overload
+    def read(self, template: Template[T], **search: Unpack[Search]) -> T: ...
+    @overload
+    def read(
+        self, template: Template[T], *, wait: Seconds | None, **search: Unpack[Search]
+    ) -> T | None: ...
+    def read(self, template: Template, **options: Any) -> Any:
+        """See `tuplet.Space.read`."""
+        return self._block(self._inner.read, template, **options)
+
+    @overload
+    def take(self, template: Template[T], **order: Unpack[Order]) -> T: ...
+    @overload
+    def take(
+        self, template: Template[T], *, wait: Seconds | None, **order: Unpack[Order]
+    ) -> T | None: ...
+    def take(self, template: Template, **options: Any) -> Any:
+        """See `tuplet.Space.take`."""
+        return delivering(self._block)(self._inner.take, template, **options)
+
+    @overload
+    def claim(self, template: Template[T], **options: Unpack[ClaimOptions]) -> Claim[T]: ...
+    @overload
+    def claim(
+        self, template: Template[T], *, wait: Seconds | None, **options: Unpack[ClaimOptions]
+    ) -> Claim[T] | None: ...
+    def claim(self, template: Template[T], **options: Any) -> Claim[T] | None:
         claim = self._block(self._inner.claim, template, **options)
         return Claim(claim) if claim else None
 
-    def claim_many(self, template: Sequence[Any], **options: Any) -> list[Claim]:
-        return [Claim(each) for each in self._block(self._inner.claim_many, template, **options)]
+    def claim_many(
+        self,
+        template: Template[T],
+        *,
+        min: int = 0,
+        limit: int = 1_000,
+        wait: Seconds | None = None,
+        **options: Unpack[ClaimOptions],
+    ) -> list[Claim[T]]:
+        claims = self._block(
+            self._inner.claim_many, template, min=min, limit=limit, wait=wait, **options
+        )
+        return [Claim(each) for each in claims]
 
-    def notify(self, template: Sequence[Any] = (...,), **options: Any) -> "Subscription":
-        return Subscription(self._client, self._block(self._inner.notify, template, **options))
+    def notify(
+        self, template: Template[T] = (...,), *, kinds: Iterable[str] = (), start: str = "now"
+    ) -> Subscription[T]:
+        events = self._block(self._inner.notify, template, kinds=kinds, start=start)
+        return Subscription(self._client, events)
 
+    @overload
     def worker(
-        self, template: Sequence[Any], handler: Callable[..., Any], **options: Any
-    ) -> "Worker":
+        self,
+        template: Template[T],
+        handler: PlainHandler[T],
+        *,
+        batch: None = None,
+        **options: Unpack[WorkerOptions[T]],
+    ) -> Worker: ...
+    @overload
+    def worker(
+        self,
+        template: Template[T],
+        handler: AsyncHandler[T],
+        *,
+        batch: None = None,
+        **options: Unpack[WorkerOptions[T]],
+    ) -> Worker: ...
+    @overload
+    def worker(
+        self,
+        template: Template[T],
+        handler: BatchHandler[T],
+        *,
+        batch: int,
+        **options: Unpack[WorkerOptions[T]],
+    ) -> Worker: ...
+    def worker(self, template: Template, handler: Callable[[Any], Any], **options: Any) -> Worker:
         async def start() -> Any:
             return self._inner.worker(template, handler, **options)
 
@@ -119,15 +191,15 @@ class Space(_Blocking):
         return Worker(self._client, self._block(start))
 
 
-class Subscription(_Blocking, Iterator[tuplet.Event]):
+class Subscription(_Blocking, Iterator[tuplet.Event[T]]):
     """Events for a `for` loop: see `tuplet.Subscription`."""
 
     @property
     def position(self) -> str:
         return str(self._inner.position)
 
-    def __next__(self) -> tuplet.Event:
-        event: tuplet.Event = self._block(resolved, anext(self._inner))
+    def __next__(self) -> tuplet.Event[T]:
+        event: tuplet.Event[T] = self._block(resolved, anext(self._inner))
         return event
 
 
@@ -140,14 +212,15 @@ class Worker(_Blocking):
         async def wait() -> None:
             await asyncio.shield(self._inner)  # After Ctrl+C, `close` can still finish the jobs.
 
-        self._client._closed or self._block(wait)
+        if not self._client._closed:
+            self._block(wait)
 
     def close(self) -> None:
         """Stops claiming jobs, and waits for the running ones, except in a handler."""
         self._inner.close()
         self.wait()
 
-    def __enter__(self) -> "Worker":
+    def __enter__(self) -> Worker:
         return self
 
     def __exit__(self, *_: object) -> None:
