@@ -191,6 +191,13 @@ async def test_mistakes_name_the_field(seats):
         await seats.take(Seat)
 
 
+async def test_a_template_of_a_class_names_a_failed_condition_and_deletes(seats):
+    with pytest.raises(TupletError, match="CONDITION_FAILED") as raised:
+        await seats.transact(lambda tx: tx.update(where(Seat, id=3), price=1))
+    assert raised.value.condition == where(Seat, id=3)
+    assert await seats.delete(where(Seat, state="free")) == 2
+
+
 async def test_a_claim_is_not_mistaken_for_its_tuple(seats):
     claim = await seats.claim(where(Seat, id=1))
     assert claim.tuple.id == 1

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Literal
 
+from pydantic import BaseModel
 from typing_extensions import assert_type
 
 import tuplet
@@ -18,8 +19,7 @@ class Seat:
     state: Literal["free", "sold"]
 
 
-@dataclass
-class Ride:
+class Ride(BaseModel):
     id: int
     km: float
 

@@ -101,7 +101,12 @@ class Claim(Generic[T]):
         template: Template[T],
         stream: WorkStream | None = None,
     ) -> None:
-        self.tuple: T = plain_tuple(stored.tuple, template)
+        # Set if the class rejects the tuple. The job then fails, and only `on_failure` gets the claim.
+        self._mismatch: TupletError | None = None
+        try:
+            self.tuple: T = plain_tuple(stored.tuple, template)
+        except TupletError as error:
+            self.tuple, self._mismatch = plain_tuple(stored.tuple), error
         self.tuple_id: int = stored.tuple_id
         self.idempotency_key = idempotency_key_of(stored)
         self.token: int = stored.revision
@@ -161,8 +166,8 @@ class Claim(Generic[T]):
 
         Args:
             name: 1 to 200 characters. Each step of a handler needs its own.
-            run: gets the key. It can return what a field can hold, tuples, and dataclasses: see
-                `tuplet.step_result`. The steps of a claim can store 256 KiB in total.
+            run: gets the key. It can return what a field can hold, tuples, dataclasses and models:
+                see `tuplet.step_result`. The steps of a claim can store 256 KiB in total.
         """
 
         async def run_one(_: object, keys: list[str]) -> list[Any]:

@@ -79,6 +79,7 @@ class TupletError(Exception):
         message: what failed.
         fix: what to do.
         condition: the template or tuple that made a transaction fail.
+        tuple: the plain form of a stored tuple that its class rejects.
     """
 
     def __init__(self, reason: str, message: str, fix: str = "", definite: bool = True) -> None:
@@ -91,6 +92,7 @@ class TupletError(Exception):
         self.fix: str = fix or row.get("action", "")
         self.retry_after = 0.0
         self.condition: Any = None
+        self.tuple: tuple[Any, ...] | None = None
         # The position of the change that has failed in a commit.
         self._change: int | None = None
         # The place in a wait queue of a transaction that must wait.

@@ -86,4 +86,6 @@ def failure_of(error: Any) -> Failure:
         text = f": {error}"
     except Exception:  # Its `__str__` is wrong.
         text = ""
-    return Failure(type(error).__name__ + text)
+    # A class would reject the same stored tuple in each attempt.
+    is_final = isinstance(error, TupletError) and error.tuple is not None
+    return Failure(type(error).__name__ + text, retry=not is_final)

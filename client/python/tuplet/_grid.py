@@ -12,7 +12,8 @@ from typing_extensions import NamedTuple
 
 from ._awaiting import must_await
 from ._contract import TupletError, log, names, number
-from ._named import T, declared_tag, defined, definitions_of, is_type, normalized, path_of
+from ._kinds import definitions_of
+from ._named import T, as_key, as_update, declared_tag, defined, is_type, normalized, path_of
 from ._scopes import check_not_own_job
 from ._space_calls import SpaceCalls
 from ._values import (
@@ -62,7 +63,8 @@ class Queries(ABC):
             raise TypeError(f"expected a list of keys, got {keys!r}")
         if not keys:
             return []
-        answer = await self._call("Get", tag=tag_value(tag), keys=map(value_of, keys))
+        encoded = [value_of(as_key(tag, key)) for key in keys]
+        answer = await self._call("Get", tag=tag_value(tag), keys=encoded)
         tuples: list[T | None] = [self._decode(each, tag) for each in answer.found]
         for position in answer.missing:
             tuples.insert(position, None)
@@ -142,8 +144,8 @@ class Grid(SpaceCalls, Queries):
         Raises DEFINITION_INVALID if existing tuples contradict the definition.
 
         Args:
-            tag: a dataclass, whose fields the server then checks. Or a tag, or a list of tags that
-                share one order and one limit. Their space must not be `spread`.
+            tag: a dataclass or a Pydantic model, whose fields the server then checks. Or a tag, or a
+                list of tags that share one order and one limit. Their space must not be `spread`.
             key: the field or fields that group the tuples: `"id"`, `[1, 2]` or `"1.tenant"`.
             unique: at most one tuple has each key. `put`, `get` and `delete` need this.
             ordered: the jobs of a key run one at a time, the oldest first.
@@ -298,7 +300,7 @@ def put_of(
 
 def delete_of(tag: Any, key: Any) -> dict[str, Any]:
     """Encodes a delete as a Change."""
-    return {"delete": {"tag": tag_value(tag), "key": value_of(key)}}
+    return {"delete": {"tag": tag_value(tag), "key": value_of(as_key(tag, key))}}
 
 
 def increment_of(template: Template, field: Field, delta: float, wait: bool) -> dict[str, Any]:
@@ -311,9 +313,10 @@ def update_of(template: Template, values: Mapping[Any, Any]) -> dict[str, Any]:
     """Encodes an update as a Change."""
     if not values:
         raise ValueError("an update needs at least one field")
+    by_position = {_position_of(template, field): value for field, value in values.items()}
     fields = [
-        {"field_index": _position_of(template, field), "value": value_of(value)}
-        for field, value in values.items()
+        {"field_index": position, "value": value_of(as_update(template, position, value))}
+        for position, value in by_position.items()
     ]
     return {"update": {"template": template_of(template), "fields": fields}}
 

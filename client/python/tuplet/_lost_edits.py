@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ._contract import warn_once
+from ._models import dumped
 from ._named import fields_by_name, is_type
 from ._values import Field, first_of
 
@@ -20,7 +21,7 @@ class LostEdits:
         self._stored: list[tuple[Any, Mapping[Field, Any]]] = []
 
     def on_read(self, fields: Any) -> None:
-        self._copies[id(fields)] = fields, _copy(_values(fields))
+        self._copies[id(fields)] = fields, _values(fields)
 
     def on_written(self, fields: Any) -> None:
         if id(fields) in self._copies:
@@ -30,7 +31,7 @@ class LostEdits:
 
     def on_updated(self, tag: Any, values: Mapping[Field, Any]) -> None:
         if self._copies:
-            self._stored.append((tag, _copy(values)))
+            self._stored.append((tag, dumped(values)))
 
     def warn(self) -> None:
         """This is not an error, because the program may have changed the object for its own use."""
@@ -44,16 +45,11 @@ class LostEdits:
 
 
 def _values(fields: Any) -> Mapping[Any, Any]:
-    return fields_by_name(fields) if is_type(type(fields)) else dict(enumerate(fields))
+    """A copy, which later changes do not reach."""
+    values = fields_by_name(fields) if is_type(type(fields)) else dict(enumerate(fields))
+    return {name: dumped(each) for name, each in values.items()}
 
 
 def _has(values: Mapping[Field, Any], name: Field, value: Any) -> bool:
     # NaN is not equal to itself.
     return name in values and (values[name] is value or values[name] == value)
-
-
-def _copy(value: Any) -> Any:
-    """Copies lists and dicts. All other values are immutable."""
-    if isinstance(value, dict):
-        return {key: _copy(each) for key, each in value.items()}
-    return [_copy(each) for each in value] if isinstance(value, list) else value

@@ -1,34 +1,24 @@
-"""Stores dataclasses as tuples with named fields."""
+"""Stores dataclasses and Pydantic models as tuples with named fields."""
 
 from __future__ import annotations
 
+import copy
 import dataclasses
-import types
+import inspect
 import unicodedata
-from datetime import datetime
 from functools import cache
-from typing import Any, Generic, Literal, TypeGuard, Union, get_args, get_origin, get_type_hints
+from typing import Any, Generic, TypeGuard
 from weakref import WeakSet
 
 from typing_extensions import TypeVar
 
 from ._contract import TupletError
+from ._kinds import check_condition
+from ._models import dumped, is_model, stored_field, stored_model, validated
 
 T = TypeVar("T", default=Any)
 """The class of a tuple. Any for a plain one."""
 T_co = TypeVar("T_co", default=Any, covariant=True)
-
-KINDS: dict[Any, str] = {
-    bool: "bool",
-    int: "int",
-    float: "number",
-    str: "string",
-    bytes: "bytes",
-    datetime: "timestamp",
-    list: "list",
-    dict: "record",
-}
-"""The kind of each type, in templates and in definitions."""
 
 defined: WeakSet[type] = WeakSet()
 """The classes that a server has accepted. Another one could have its fields in the wrong order."""
@@ -51,32 +41,35 @@ class Where(Generic[T_co]):
 
 
 def where(cls: type[T], /, **conditions: Any) -> Where[T]:
-    """Returns a template for a dataclass. Its matches are instances of that class.
+    """Returns a template for a defined class. Its matches are instances of that class.
 
         await space.take(tuplet.where(Seat, state="free", price=tuplet.at_most(50)))
 
-    Each condition is a value or a matcher. Other fields can have any value.
+    Each condition is a value or a matcher. Other fields can have any value. A type checker cannot
+    see a wrong name or kind here, so this function raises FIELD_MISMATCH.
     """
     if not is_type(cls):
-        raise TypeError(f"expected a dataclass such as Seat, got {cls!r}")
-    fields = {position_of(cls, name): each for name, each in conditions.items()}
+        raise TypeError(f"expected a dataclass or a Pydantic model, got {cls!r}")
+    fields = {position_of(cls, name): as_key(cls, each) for name, each in conditions.items()}
+    for position, condition in fields.items():
+        check_condition(cls, position, condition)
     leading = (fields.get(position, Any) for position in range(1, max(fields, default=0) + 1))
     return Where(cls, (tag_of(cls), *leading, ...))
 
 
 def is_type(tag: object) -> TypeGuard[type]:
-    return isinstance(tag, type) and dataclasses.is_dataclass(tag)
+    return isinstance(tag, type) and (dataclasses.is_dataclass(tag) or is_model(tag))
 
 
 def type_of(source: object) -> Any:
-    """The dataclass of a template or a tag, or None."""
+    """The class of a template or a tag, or None."""
     return source.type if isinstance(source, Where) else source if is_type(source) else None
 
 
 def tag_of(tag: Any) -> Any:
-    """The tag of a dataclass that was defined. Other tags stay as they are."""
+    """The tag of a class that was defined. Other tags stay as they are."""
     if is_type(tag) and tag not in defined:
-        text = f"the dataclass {tag.__name__} has no definition"
+        text = f"the class {tag.__name__} has no definition"
         raise TupletError("REQUEST_INVALID", text, f"First call space.define({tag.__name__}).")
     return declared_tag(tag) if is_type(tag) else tag
 
@@ -110,16 +103,40 @@ def normalized(field: int | str) -> str:
     return f"{unicodedata.normalize('NFKC', first)}{dot}{inner}"
 
 
+def as_key(tag: object, value: Any) -> Any:
+    """A key or a condition in the form in which the class stores it."""
+    return dumped(value) if is_model(tag) else value
+
+
+def as_update(template: object, position: int, value: Any) -> Any:
+    """The value to store in one field of a match."""
+    cls = type_of(template)
+    if is_model(cls) and 1 <= position <= len(names_of(cls)):
+        return stored_field(cls, names_of(cls)[position - 1], value)
+    return value
+
+
 def as_fields(given: Any) -> Any:
-    """The tag and the fields of an instance of a dataclass. Anything else stays as it is."""
+    """The tag and the fields of an instance of a defined class. Anything else stays as it is."""
     cls = class_of(given)
     if not is_type(cls):
         return given
     # The program may have assigned to a misspelt name.
-    for name in getattr(given, "__dict__", ()):
+    extra = getattr(given, "__pydantic_extra__", None) or ()
+    for name in (*getattr(given, "__dict__", ()), *extra):
         if not name.startswith("_") and not hasattr(cls, name):
             position_of(cls, name)
-    return (tag_of(cls), *fields_by_name(given).values(), *newer_fields(given))
+    return (tag_of(cls), *stored_values(given))
+
+
+def stored_values(instance: Any) -> list[Any]:
+    """The fields after the tag. Raises FIELD_MISMATCH if the class would reject them in a read."""
+    cls = class_of(instance)
+    if is_model(cls):
+        values = stored_model(instance)
+    else:
+        _check_post_init(cls, values := fields_by_name(instance))
+    return [*(values[name] for name in names_of(cls)), *newer_fields(instance)]
 
 
 def as_found(fields: Any, source: object) -> Any:
@@ -130,13 +147,44 @@ def as_found(fields: Any, source: object) -> Any:
 
 def as_instance(cls: type, fields: tuple[Any, ...]) -> Any:
     """An older tuple can have fewer fields, and a newer one more."""
-    newer = fields[len(names_of(cls)) + 1 :]
-    has_newer = any(each is not None for each in newer)
-    # No constructor runs, because a tuple that was taken would be lost if it raised an exception.
-    instance: Any = object.__new__(_carrying(cls, newer) if has_newer else cls)
-    for position, name in enumerate(names_of(cls), 1):
-        object.__setattr__(instance, name, fields[position] if position < len(fields) else None)
+    names = names_of(cls)
+    values = {**dict.fromkeys(names), **dict(zip(names, fields[1:]))}
+    return instance_of(cls, values, fields[len(names) + 1 :], fields)
+
+
+def instance_of(cls: type, values: dict[str, Any], newer: tuple[Any, ...], stored: Any) -> Any:
+    """If the class rejects the values, raises FIELD_MISMATCH with `stored` as its `tuple`."""
+    newer = newer if any(each is not None for each in newer) else ()
+    try:
+        if not is_model(cls):
+            _check_post_init(cls, values)
+            return _dataclass(cls, values, newer)
+        model = validated(cls, values)
+    except TupletError as error:
+        error.tuple = stored
+        raise
+    if newer:
+        vars(model)["_tuplet_newer"] = newer  # `model_copy` keeps it, and `==` ignores it.
+    return model
+
+
+def _dataclass(cls: type, values: dict[str, Any], newer: tuple[Any, ...] = ()) -> Any:
+    """No constructor runs, because it could change the stored values."""
+    instance: Any = object.__new__(_carrying(cls, newer) if newer else cls)
+    for name in names_of(cls):
+        object.__setattr__(instance, name, values.get(name))
     return instance
+
+
+def _check_post_init(cls: type, values: dict[str, Any]) -> None:
+    """Runs `__post_init__` on a copy, unless it needs an InitVar, which is not stored."""
+    post_init = getattr(cls, "__post_init__", None)
+    if post_init and len(inspect.signature(post_init).parameters) == 1:
+        try:
+            post_init(_dataclass(cls, copy.deepcopy(values)))
+        except Exception as error:
+            text = f"{cls.__name__}.__post_init__ raised {error!r}"
+            raise TupletError("FIELD_MISMATCH", text, "Correct the value, or the class.") from error
 
 
 def class_of(value: Any) -> Any:
@@ -150,7 +198,7 @@ def fields_by_name(instance: Any) -> dict[str, Any]:
 
 def newer_fields(instance: Any) -> tuple[Any, ...]:
     """The values of the fields that a newer program has added (semantics 7.17)."""
-    return getattr(type(instance), "_tuplet_newer", ())
+    return getattr(instance, "_tuplet_newer", ())
 
 
 def _carrying(cls: type, newer: tuple[Any, ...]) -> type:
@@ -158,7 +206,7 @@ def _carrying(cls: type, newer: tuple[Any, ...]) -> type:
 
     def own(value: Any) -> Any:
         is_carrier = class_of(value) is cls and newer_fields(value)
-        return as_instance(cls, (None, *fields_by_name(value).values())) if is_carrier else value
+        return _dataclass(cls, fields_by_name(value)) if is_carrier else value
 
     members: dict[str, Any] = {
         "_tuplet_class": cls,
@@ -167,7 +215,7 @@ def _carrying(cls: type, newer: tuple[Any, ...]) -> type:
         "__module__": cls.__module__,
         "__qualname__": cls.__qualname__,
         "__hash__": cls.__hash__,
-        "__reduce__": lambda x: (as_instance, (cls, (None, *fields_by_name(x).values(), *newer))),
+        "__reduce__": lambda x: (_dataclass, (cls, fields_by_name(x), newer)),
     }
     # A dataclass compares only instances of exactly the same class.
     for name in ("__eq__", "__lt__", "__le__", "__gt__", "__ge__"):
@@ -176,27 +224,6 @@ def _carrying(cls: type, newer: tuple[Any, ...]) -> type:
     return type(cls.__name__, (cls,), members)
 
 
-def definitions_of(cls: type) -> list[dict[str, Any]]:
-    """The fields of a dataclass for a Definition, with the names of their kinds."""
-    hints = get_type_hints(cls)
-    return [
-        {"name": name, **_kind_of(f"{cls.__name__}.{name}", hints[name])} for name in names_of(cls)
-    ]
-
-
 @cache
 def names_of(cls: Any) -> list[str]:
-    return [field.name for field in dataclasses.fields(cls)]
-
-
-def _kind_of(name: str, hint: Any) -> dict[str, Any]:
-    origin, arguments = get_origin(hint) or hint, get_args(hint)
-    if origin in (Union, types.UnionType) and len(arguments) == 2 and type(None) in arguments:
-        [inner] = (each for each in arguments if each is not type(None))
-        return {**_kind_of(name, inner), "nullable": True}
-    if origin is Literal and all(isinstance(each, str) for each in arguments):
-        return {"kind": "string", "values": list(arguments)}
-    if origin is Any or origin in KINDS:
-        return {"kind": KINDS.get(origin, "unspecified")}
-    known = ", ".join(each.__name__ for each in KINDS)
-    raise TypeError(f"cannot store {name} of type {hint}; use {known}, Any or a Literal of strings")
+    return list(cls.model_fields) if is_model(cls) else [x.name for x in dataclasses.fields(cls)]

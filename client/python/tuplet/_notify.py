@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, S
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, suppress
 from copy import copy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timezone
 from typing import Any, Generic
 
@@ -19,7 +19,7 @@ from google.protobuf.message import DecodeError
 from ._awaiting import must_await
 from ._connection import Connection
 from ._contract import TupletError, message, names, number, pause_after
-from ._named import T
+from ._named import T, as_found
 from ._space_calls import SpaceCalls
 from ._values import Template, plain_tuple, template_of
 
@@ -90,7 +90,8 @@ class Subscription(AsyncIterator[Event[T]]):
     def __init__(self, client: Connection, request: Any, template: Template[T], start: str) -> None:
         # The request that continues after the last event, without its space and template.
         self._start = _start_of(start)
-        self._events = _events_of(client, request, self._start, template)
+        self._events = _events_of(client, request, self._start)
+        self._template = template
 
     @property
     def position(self) -> str:
@@ -103,8 +104,12 @@ class Subscription(AsyncIterator[Event[T]]):
         return base64.urlsafe_b64encode(self._start.SerializeToString()).decode().rstrip("=")
 
     async def __anext__(self) -> Event[T]:
-        event: Event[T] = await anext(self._events)
-        return event
+        event: Event = await anext(self._events)
+        if not event.tuple:
+            return event
+        # Outside the generator, so that the subscription continues after a FIELD_MISMATCH.
+        new, old = (each and as_found(each, self._template) for each in (event.tuple, event.old))
+        return replace(event, tuple=new, old=old)
 
     async def aclose(self) -> None:
         """Ends the subscription."""
@@ -122,9 +127,7 @@ def _start_of(text: str) -> Any:
     raise ValueError(f"start must be 'now', 'all', 'oldest' or a position, got {text!r}")
 
 
-async def _events_of(
-    client: Connection, wanted: Any, start: Any, template: Template
-) -> AsyncGenerator[Any, None]:
+async def _events_of(client: Connection, wanted: Any, start: Any) -> AsyncGenerator[Any, None]:
     """Yields None when the stream has begun, and then its events. Moves `start` past each one."""
     failures, has_begun = 0, False
     while True:
@@ -141,7 +144,7 @@ async def _events_of(
                         revisions[event.place.partition].append(event)
                         if not event.last:
                             continue
-                        for place, whole in _whole(revisions.pop(event.place.partition), template):
+                        for place, whole in _whole(revisions.pop(event.place.partition)):
                             _move(start, place)
                             yield whole
                     if answer.cursor:
@@ -197,16 +200,16 @@ def _notice(kind: str) -> Event:
     return Event(kind, (), 0, None, "", datetime.now(timezone.utc))
 
 
-def _whole(revision: list[Any], template: Template) -> Iterator[tuple[Any, Event]]:
+def _whole(revision: list[Any]) -> Iterator[tuple[Any, Event]]:
     old = None
     for event in revision:
         if event.HasField("old"):
-            old = plain_tuple(event.old, template)
+            old = plain_tuple(event.old)
         # If the tuples of a replacement are large, the old one comes first, alone.
         if event.HasField("stored"):
             kind, new = names("EventKind")[event.kind], event.stored
             at = event.at.ToDatetime(timezone.utc)
-            fields = plain_tuple(new.tuple, template)
+            fields = plain_tuple(new.tuple)
             outcome = names("JobOutcome")[event.outcome] if event.outcome else None
             yield event.place, Event(kind, fields, new.tuple_id, old, event.reason, at, outcome)
             old = None

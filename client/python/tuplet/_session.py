@@ -7,12 +7,14 @@ import itertools
 import math
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any
 
 from ._connection import Connection
 from ._contract import TupletError, log, pause_after
+from ._named import T
 from ._threads import delivery, wait_all
 from ._values import Seconds, duration_of, seconds_of
 
@@ -119,13 +121,15 @@ class Sessions:
         self._all: set[Session] = set()
         self._is_closed = False
 
-    async def take(self, wait: Seconds | None, **request: Any) -> list[Any]:
-        """Returns the StoredTuples of a Take. After an error or a cancel, none is taken."""
+    async def take(
+        self, wait: Seconds | None, decode: Callable[[Any], T], **request: Any
+    ) -> list[T]:
+        """Decodes each StoredTuple of a Take. After an error or a cancel, none is taken."""
         until = math.inf if wait is None else time.monotonic() + seconds_of(wait)
         end, failures = until + self._client._timeout, 0
         while True:
             try:
-                return await self._attempt(request, until, end)
+                return await self._attempt(request, decode, until, end)
             except TupletError as error:
                 if not error.retryable and error.reason != "SESSION_EXPIRED":
                     raise
@@ -146,7 +150,9 @@ class Sessions:
         await wait_all(pending.copy())
         await asyncio.gather(*(session.close() for session in self._all.copy()))
 
-    async def _attempt(self, request: dict[str, Any], until: float, end: float) -> list[Any]:
+    async def _attempt(
+        self, request: dict[str, Any], decode: Callable[[Any], T], until: float, end: float
+    ) -> list[T]:
         session, sequence = self._begin()
         # None while the take may have tuples that the caller will not get.
         found: list[Any] | None = []
@@ -165,14 +171,15 @@ class Sessions:
             )
             if answer.found and (self._is_closed or not session.is_valid):
                 raise TupletError("CONNECTION_LOST", "the session expired before the answer came")
+            decoded = [decode(each) for each in answer.found]
             found = list(answer.found)
             if "claim_options" in request:
                 session.claims.update((each.tuple_id, each.revision) for each in found)
-            return found
+            return decoded
         except TupletError as error:
             if error.reason == "SESSION_EXPIRED":
                 self._ended(session)
-            found = [] if error.definite else found
+            found = [] if error.definite and error.tuple is None else found
             raise
         except asyncio.CancelledError:
             end = time.monotonic() + _RETURN_SECONDS

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, TypeVar, overload
 
@@ -61,7 +62,7 @@ class Space(Grid):
     every value of the type. `float` also matches ints. `typing.Any` matches everything, None only
     None. `...` at the end allows additional fields.
 
-    An instance of a dataclass is also a tuple: see `define` and `tuplet.where`.
+    An instance of a dataclass or a Pydantic model is also a tuple: see `define` and `tuplet.where`.
 
     All times are in seconds, or timedeltas. If a call fails, it raises TupletError.
     """
@@ -168,15 +169,17 @@ class Space(Grid):
         """Waits for a matching tuple, removes it and returns it. No other call gets the same tuple.
 
         If the call is cancelled, for example by `asyncio.timeout`, the tuple stays in the space.
+        It also stays if its class rejects it: the call then raises FIELD_MISMATCH.
 
         Args:
             wait: return None if there is no match within this time. Default: no limit.
             order_by, descending: see `read`. They override the priorities and fairness of a tag.
         """
+        order = order_of(template, order_by, descending)
         found = await self._take(
-            template_of(template), wait, order=order_of(template, order_by, descending)
+            template, wait, lambda x: plain_tuple(x.tuple, template), order=order
         )
-        return plain_tuple(found[0].tuple, template) if found else None
+        return found[0] if found else None
 
     async def take_if_exists(
         self, template: Template[T], *, order_by: Field | None = None, descending: bool = False
@@ -334,7 +337,7 @@ class Space(Grid):
             kinds=[number("EventKind", kind) for kind in kinds],
         )
         events = Subscription(self._client, request, template, start)
-        await anext(events)  # The stream has begun.
+        await anext(events._events)  # The stream has begun.
         return events
 
     @overload
@@ -437,18 +440,29 @@ class Space(Grid):
         with self._writing(next(iter(tuples), ())) as trace:
             await self._call("Write", operation=new_id(), items=items, trace=trace, timeout=timeout)
 
-    async def _take(self, template: Any, wait: Seconds | None, **options: Any) -> list[Any]:
-        """Takes or claims StoredTuples. Returns none if there is no match in time."""
+    async def _take(
+        self, template: Template, wait: Seconds | None, decode: Callable[[Any], R], **options: Any
+    ) -> list[R]:
+        """Takes or claims StoredTuples, and decodes them. Returns none if there is no match in time."""
         check_scope(self)
-        request = {"space": self.name, "template": template, **options}
-        return await self._sessions.take(wait, **request)
+        request = {"space": self.name, "template": template_of(template), **options}
+        return await self._sessions.take(wait, decode, **request)
 
     async def _claim(
         self, template: Template[T], wait: Seconds | None, options: Any, **request: Any
     ) -> list[Claim[T]]:
-        found = await self._take(template_of(template), wait, claim_options=options, **request)
         encoded = message("tuplet.v1.ClaimOptions")(**options)
-        return [Claim(self, each, encoded, template) for each in found]
+        found = await self._take(template, wait, lambda x: x, claim_options=options, **request)
+        claims = [Claim(self, each, encoded, template) for each in found]
+        if error := next((each._mismatch for each in claims if each._mismatch), None):
+            await asyncio.gather(
+                *(
+                    x.fail(str(x._mismatch), retry=False) if x._mismatch else x.release()
+                    for x in claims
+                )
+            )
+            raise error
+        return claims
 
     async def _change(self, change: dict[str, Any]) -> Any:
         check_scope(self)

@@ -14,14 +14,13 @@ from zoneinfo import ZoneInfo
 
 from ._contract import TupletError
 from ._named import (
-    as_instance,
     class_of,
     declared_tag,
     defined,
-    fields_by_name,
+    instance_of,
     is_type,
     names_of,
-    newer_fields,
+    stored_values,
 )
 from ._values import Timestamp, plain, value_of
 
@@ -36,9 +35,9 @@ _registered: WeakSet[type] = WeakSet()
 
 
 def step_result(cls: C) -> C:
-    """A decorator that lets steps return a dataclass. One that `Space.define` got needs none."""
+    """A decorator that lets steps return a dataclass or a model. A defined one needs none."""
     if not is_type(cls):
-        raise TypeError(f"expected a dataclass, got {cls!r}; put this decorator above @dataclass")
+        raise TypeError(f"expected a dataclass or a model, got {cls!r}; put this above @dataclass")
     _registered.add(cls)
     return cls
 
@@ -49,7 +48,7 @@ def encode_result(result: Any) -> Any:
 
 
 def decode_result(value: Any, needs_classes: bool = True) -> Any:
-    """Without `needs_classes`, an instance of an unknown class becomes a dict."""
+    """Without `needs_classes`, an instance becomes a dict if its class is unknown or rejects it."""
     return None if value is None else _restored(plain(value), needs_classes)
 
 
@@ -58,10 +57,10 @@ def _wrapped(value: Any) -> Any:
     if is_type(cls):
         if cls not in defined and cls not in _registered:
             raise TypeError(
-                f"a retry could not restore the dataclass {cls.__name__} that a step has returned;"
+                f"a retry could not restore the {cls.__name__} that a step has returned;"
                 " decorate it with @tuplet.step_result"
             )
-        values = [declared_tag(cls), *fields_by_name(value).values(), *newer_fields(value)]
+        values = [declared_tag(cls), *stored_values(value)]
         return {_NAMED: _wrapped(values), _NAMES: names_of(cls), _CLASS: _path(cls)}
     if isinstance(value, Enum) or (isinstance(value, tuple) and hasattr(value, "_fields")):
         fix = "its value" if isinstance(value, Enum) else "a dataclass, a dict or a plain tuple"
@@ -111,7 +110,7 @@ def _instance(record: dict[str, Any], needs_class: bool) -> Any:
     classes = [cls for cls in (*defined, *_registered) if declared_tag(cls) == tag]
     if not classes and needs_class:
         text = f"a step has returned {record.get(_CLASS, tag)}, which this program does not know"
-        fix = "Pass the dataclass to space.define, or decorate it with @tuplet.step_result."
+        fix = "Pass the class to space.define, or decorate it with @tuplet.step_result."
         raise TupletError("STEP_CHANGED", text, fix)
     if not classes:
         return fields
@@ -119,7 +118,13 @@ def _instance(record: dict[str, Any], needs_class: bool) -> Any:
         classes, key=lambda x: (_path(x) != record.get(_CLASS), len({*names} ^ {*names_of(x)}))
     )
     newer = values[len(names) :] if names == names_of(cls) else []
-    return as_instance(cls, (tag, *map(fields.get, names_of(cls)), *newer))
+    known = {name: fields[name] for name in names_of(cls) if name in fields}
+    try:
+        return instance_of(cls, known, tuple(newer), (tag, *values))
+    except TupletError:
+        if needs_class:
+            raise
+        return fields
 
 
 def _path(cls: type) -> str:

@@ -101,7 +101,7 @@ def block(start: Callable[[Any], Future[Any]], method: Any, /, *args: Any, **opt
         return await asyncio.wrap_future(result)
 
     def passed(value: Any) -> Any:
-        is_function = callable(value) and not isinstance(value, type)  # A dataclass names a tag.
+        is_function = callable(value) and not isinstance(value, type)  # A class names a tag.
         return functools.partial(call_here, value) if is_function else value
 
     running = start(method(*map(passed, args), **{k: passed(v) for k, v in options.items()}))

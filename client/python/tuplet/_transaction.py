@@ -252,11 +252,12 @@ class Transaction(Queries):
             lacking = max(0, least - len(taken))
             amount = {"limit": max_of(left), "min": lacking, "will_wait": lacking > 0}
             answer = await self._call("Read", **amount, **request)
+            # First, so that a function that catches FIELD_MISMATCH removes nothing.
+            taken += [self._note(each, template) for each in answer.found]
             if answer.found:
                 self._add({"take": answer.check})
             elif lacking:
                 self._discard(_missing(template, answer.place))
-            taken += [self._note(each, template) for each in answer.found]
             if len(taken) > _TAKEN_MAX:
                 text = f"more than {_TAKEN_MAX} tuples match"
                 raise TupletError("REQUEST_TOO_LARGE", text, "Pass a limit.")

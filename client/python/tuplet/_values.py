@@ -7,8 +7,8 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, ClassVar, Protocol, TypeAlias, TypedDict, Union
 
 from ._contract import message, number
+from ._kinds import KINDS
 from ._named import (
-    KINDS,
     T,
     Where,
     as_fields,
@@ -31,7 +31,12 @@ class _Dataclass(Protocol):
     __dataclass_fields__: ClassVar[dict[str, Any]]
 
 
-Fields: TypeAlias = Sequence[Any] | _Dataclass
+class _Model(Protocol):
+    @property
+    def model_fields_set(self) -> set[str]: ...
+
+
+Fields: TypeAlias = Sequence[Any] | _Dataclass | _Model
 """A tuple to write: a plain one, or an instance of a defined class."""
 
 Template: TypeAlias = Where[T] | Sequence[Any]
@@ -87,8 +92,8 @@ def value_of(value: object) -> Any:
     if isinstance(value, (list, tuple)):
         return Value(list_value={"values": map(value_of, value)})
     if is_type(type(value)):
-        fix = "store its fields, or a dict from dataclasses.asdict"
-        raise TypeError(f"cannot store the dataclass {type(value).__name__} as a value; {fix}")
+        fix = "store its fields, or a dict from dataclasses.asdict or model_dump"
+        raise TypeError(f"cannot store an instance of {type(value).__name__} as a value; {fix}")
     if isinstance(value, dict):
         entries = {key: value_of(each) for key, each in value.items()}
         return Value(record_value={"entries": entries})
@@ -123,7 +128,7 @@ def plain(value: Any) -> Any:
 
 
 def tag_value(tag: object) -> Any:
-    """Encodes a tag, or that of a dataclass."""
+    """Encodes a tag, or that of a defined class."""
     return value_of(tag_of(tag))
 
 

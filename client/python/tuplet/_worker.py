@@ -145,9 +145,10 @@ class Worker:
             for stored in jobs
         ]
         self._claims.update((key_of(claim._stored), claim) for claim in claims)
-        usual = [each for each in claims if not each.ending]
+        alone = [each for each in claims if each.ending or each._mismatch]
+        usual = [each for each in claims if not (each.ending or each._mismatch)]
         # They run at the same time, because all their timeouts have begun.
-        for group in filter(None, [usual, *([each] for each in claims if each.ending)]):
+        for group in filter(None, [usual, *([each] for each in alone)]):
             self._spawn(_Run(self, group).work())
 
     def _in_thread(self, call: Any) -> asyncio.Future[Any]:
@@ -287,6 +288,8 @@ class _Run:
     async def _call(self) -> list[Any]:
         """Calls the handler, and returns the results or the exception of each job."""
         worker, claims, first = self._worker, self.claims, self.claims[0]
+        if first._mismatch:
+            raise first._mismatch
         _current.set(worker)
         current_handler.set(self)
         handler = worker._on_dead if first.ending else worker._handler

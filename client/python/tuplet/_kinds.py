@@ -1,0 +1,96 @@
+"""Finds the kinds of named fields in the annotations of their class."""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+import types
+from datetime import datetime
+from enum import Enum
+from functools import cache
+from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
+
+from ._contract import TupletError
+from ._models import TEXTS, dumped, hints_of, is_model
+
+KINDS: dict[Any, str] = {
+    bool: "bool",
+    int: "int",
+    float: "number",
+    str: "string",
+    bytes: "bytes",
+    datetime: "timestamp",
+    list: "list",
+    dict: "record",
+}
+"""The kind of each type, in templates and in definitions."""
+
+_DATACLASS_TYPES = f"{', '.join(each.__name__ for each in KINDS)}, Any, a Literal of strings"
+_MODEL_TYPES = f"{_DATACLASS_TYPES}, tuple, UUID, Decimal, date, an Enum, a model"
+
+
+@cache
+def definitions_of(cls: Any) -> list[dict[str, Any]]:
+    """The fields of a class for a Definition. Raises TypeError if one cannot be stored."""
+    if is_model(cls):
+        hints = hints_of(cls).items()
+        return [{"name": x, **_model_kind(f"{cls.__name__}.{x}", hint, {cls})} for x, hint in hints]
+    names, hinted = [field.name for field in dataclasses.fields(cls)], get_type_hints(cls)
+    return [{"name": x, **_kind(f"{cls.__name__}.{x}", hinted[x], _DATACLASS_TYPES)} for x in names]
+
+
+def check_condition(cls: type, position: int, condition: object) -> None:
+    """Raises FIELD_MISMATCH if a value or a type can never match. The server checks matchers."""
+    field = definitions_of(cls)[position - 1]
+    bases = (condition if isinstance(condition, type) else type(condition)).__mro__
+    kind = "null" if condition is None else next((KINDS[x] for x in bases if x in KINDS), None)
+    if kind is None or field["kind"] == "unspecified" or (kind == "null" and "nullable" in field):
+        return
+    values = field.get("values")
+    has_kind = kind == field["kind"] or {kind, field["kind"]} == {"int", "number"}
+    if not has_kind or (values and condition is not str and condition not in values):
+        wanted = " or ".join(map(repr, values)) if values else field["kind"]
+        text = f"field {field['name']} of {cls.__name__} must be {wanted}, got {condition!r}"
+        raise TupletError("FIELD_MISMATCH", text, "Correct the template.")
+
+
+def _kind(name: str, hint: Any, known: str) -> dict[str, Any]:
+    origin, arguments = get_origin(hint) or hint, get_args(hint)
+    if origin in (Union, types.UnionType) and len(arguments) == 2 and type(None) in arguments:
+        [inner] = (each for each in arguments if each is not type(None))
+        return {**_kind(name, inner, known), "nullable": True}
+    if origin is Literal and all(isinstance(each, str) for each in arguments):
+        return {"kind": "string", "values": list(arguments)}
+    if origin is Any or origin in KINDS:
+        return {"kind": KINDS.get(origin, "unspecified")}
+    raise TypeError(f"cannot store {name} of type {hint}; use one of {known}")
+
+
+def _model_kind(name: str, hint: Any, seen: set[type]) -> dict[str, Any]:
+    """Also checks nested annotations. `seen` has the models so far, which can contain themselves."""
+    origin, arguments = get_origin(hint) or hint, get_args(hint)
+    if origin is Annotated:
+        return _model_kind(name, arguments[0], seen)
+    if origin in (Union, types.UnionType):
+        members = [_model_kind(name, each, seen) for each in arguments if each is not type(None)]
+        nullable = {"nullable": True} if type(None) in arguments else {}
+        return {**(members[0] if len(members) == 1 else {"kind": "unspecified"}), **nullable}
+    if origin is Literal or (isinstance(origin, type) and issubclass(origin, Enum)):
+        values = dumped(list(arguments or hint))
+        if all(isinstance(each, str) for each in values):
+            return {"kind": "string", "values": values}
+        return {"kind": "int" if all(type(each) is int for each in values) else "unspecified"}
+    if is_model(origin):
+        if origin not in seen:
+            seen.add(origin)
+            for inner, its_hint in hints_of(origin).items():
+                _model_kind(f"{name}.{inner}", its_hint, seen)
+        return {"kind": "record"}
+    if origin in (list, tuple, dict):
+        inner_kinds = [_model_kind(name, each, seen) for each in arguments if each is not ...]
+        if origin is dict and arguments and inner_kinds[0]["kind"] not in ("string", "unspecified"):
+            raise TypeError(f"cannot store {name} of type {hint}; use strings as keys")
+        return {"kind": "record" if origin is dict else "list"}
+    if origin is sys.modules["pydantic"].AwareDatetime:
+        return {"kind": "timestamp"}
+    return {"kind": "string"} if origin in TEXTS else _kind(name, hint, _MODEL_TYPES)

@@ -1,0 +1,117 @@
+"""Converts Pydantic models to stored values and back, and validates them.
+
+Pydantic is no dependency: a program with a model has already imported it.
+"""
+
+from __future__ import annotations
+
+import sys
+from datetime import date, datetime
+from decimal import Decimal
+from enum import Enum
+from functools import cache
+from typing import Annotated, Any
+from uuid import UUID
+
+from ._contract import TupletError
+
+TEXTS = (UUID, Decimal, date)
+"""The types that a model stores as strings."""
+
+_SCALARS = (type(None), bool, int, float, str, bytes, datetime)
+# Stored values have the names of the fields, and even a strict model must accept a UUID as a string.
+_AS_STORED: dict[str, Any] = {"by_name": True, "by_alias": False, "strict": False}
+
+
+def is_model(cls: object) -> bool:
+    return isinstance(cls, type) and hasattr(cls, "model_validate")
+
+
+def hints_of(cls: Any) -> dict[str, Any]:
+    """The annotation of each field. Raises TypeError if no instance of the model can be stored."""
+    version = sys.modules["pydantic"].VERSION
+    if tuple(map(int, version.split(".")[:2])) < (2, 11):
+        raise TypeError(f"models need Pydantic 2.11 or newer, got {version}")
+    if cls.__pydantic_root_model__:
+        raise TypeError(f"cannot store the RootModel {cls.__name__}; use a model with fields")
+    cls.model_rebuild()  # An annotation can name a class that came later.
+    return {name: field.annotation for name, field in cls.model_fields.items()}
+
+
+def dumped(value: Any) -> Any:
+    """A copy of a value in its stored form.
+
+    `model_dump` would apply serializers and leave out excluded fields, contrary to the definition.
+    """
+    if isinstance(value, Enum):
+        return dumped(value.value)
+    if isinstance(value, _SCALARS):
+        return value
+    if isinstance(value, (list, tuple)):
+        return [dumped(each) for each in value]
+    if isinstance(value, dict):
+        return {dumped(key): dumped(each) for key, each in value.items()}
+    if is_model(type(value)):
+        names = type(value).model_fields
+        fields = {name: each for name, each in vars(value).items() if name in names}
+        return dumped({**fields, **(value.model_extra or {})})
+    return str(value) if isinstance(value, TEXTS) else value
+
+
+def validated(cls: Any, values: dict[str, Any]) -> Any:
+    """The instance for stored values. Raises FIELD_MISMATCH."""
+    try:
+        return cls.model_validate(values, **_AS_STORED)
+    except Exception as error:
+        raise _mismatch(cls, error) from None
+
+
+def stored_model(model: Any) -> dict[str, Any]:
+    """The values to write. It validates again, because a model can change, or skip its validation."""
+    values: dict[str, Any] = dumped(validated(type(model), dumped(model)))
+    _check_storable(type(model), values)
+    return values
+
+
+def stored_field(cls: Any, name: str, value: Any) -> Any:
+    """Like `stored_model` for one field. The validators of the model need all, so they do not run."""
+    try:
+        value = dumped(_adapter(cls, name).validate_python(dumped(value), **_AS_STORED))
+    except Exception as error:
+        raise _mismatch(cls, error, name) from None
+    _check_storable(cls, {name: value})
+    return value
+
+
+@cache
+def _adapter(cls: Any, name: str) -> Any:
+    hint: Any = cls.model_fields[name].annotation
+    for constraint in cls.model_fields[name].metadata:
+        hint = Annotated[hint, constraint]
+    return sys.modules["pydantic"].TypeAdapter(hint)
+
+
+def _mismatch(cls: type, error: Any, *outer: str) -> TupletError:
+    """Leaves out the values, which Pydantic's own text shows, because they can be personal data."""
+    if isinstance(error, sys.modules["pydantic"].ValidationError):
+        problems = [((*outer, *each["loc"]), each["msg"]) for each in error.errors()]
+    else:
+        problems = [(outer, f"a validator raised {error!r}")]
+    text = "; ".join(f"{_place(cls, path)} is invalid: {why}" for path, why in problems)
+    return TupletError("FIELD_MISMATCH", text, "Correct the value, or the class.")
+
+
+def _check_storable(cls: type, value: Any, *path: object) -> None:
+    if isinstance(value, (dict, list)):
+        for key, each in value.items() if isinstance(value, dict) else enumerate(value):
+            _check_storable(cls, each, *path, key)
+    elif isinstance(value, datetime) and value.utcoffset() is None:
+        text = f"{_place(cls, path)} is a naive datetime"
+        raise TupletError("FIELD_MISMATCH", text, "Give it a time zone.")
+    elif not isinstance(value, _SCALARS):
+        text = f"{_place(cls, path)} is a {type(value).__name__}"
+        raise TupletError("FIELD_MISMATCH", text, "Use a type that a field can hold.")
+
+
+def _place(cls: type, path: tuple[object, ...]) -> str:
+    return f"field {'.'.join(map(str, path))} of {cls.__name__}" if path else cls.__name__
