@@ -3,7 +3,9 @@
 import os
 import subprocess
 import sys
+import tempfile
 import uuid
+from pathlib import Path
 
 import pytest
 from support import CHECKOUT
@@ -50,6 +52,15 @@ async def client(server):
 @pytest.fixture
 def space(client, create_space):
     return client.space(create_space())
+
+
+@pytest.fixture
+def folder(monkeypatch):
+    """An empty working folder, with the `tuplet` of this checkout on the PATH. A socket fits its path."""
+    monkeypatch.setenv("PATH", str(CHECKOUT / "node_modules/.bin"), prepend=os.pathsep)
+    with tempfile.TemporaryDirectory(prefix="tuplet-") as path:
+        monkeypatch.chdir(path)
+        yield Path(path)
 
 
 @pytest.fixture

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import Any, Literal
 
 from pydantic import BaseModel
@@ -84,7 +85,10 @@ def change_in_thread(tx: tuplet.sync.Transaction) -> Ride:
     return tx.take(rides)
 
 
-async def with_asyncio(space: tuplet.Space) -> None:
+async def with_asyncio() -> None:
+    async with tuplet.open("./data") as space:
+        assert_type(space.client, tuplet.Client)
+    assert_type(await tuplet.open(Path("data"), timeout=5), tuplet.OpenSpace)
     await space.define(Ride, key="id", unique=True)
     await space.put(Ride(id=1, km=2.5))
     await space.write_many([Ride(id=1, km=2.5), Seat(1, "free"), ("plain", 1)])
@@ -131,8 +135,8 @@ async def with_asyncio(space: tuplet.Space) -> None:
 
 
 def without_asyncio() -> None:
-    with tuplet.testing.server() as url, tuplet.sync.connect(url) as client:
-        space = client.space("default")
+    with tuplet.testing.server() as url, tuplet.sync.open(url) as space:
+        assert_type(space.client, tuplet.sync.Client)
     space.put(Ride(id=1, km=2.5))
     assert_type(space.get(Ride, 1), Ride | None)
     assert_type(space.get_many(Ride, [1]), list[Ride | None])

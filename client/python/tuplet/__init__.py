@@ -1,7 +1,6 @@
 """The Python client of Tuplet, a durable tuple space.
 
-async with tuplet.connect("tuplet://127.0.0.1:7447") as client:
-    space = client.space("default")
+async with tuplet.open("./data") as space:
     await space.write(("order", 17, {"sku": "A"}))
     tag, number, order = await space.take(("order", int, dict))
 """
@@ -19,6 +18,7 @@ from ._grid import Page
 from ._jobs import Attempt, FinishedJob, Schedule
 from ._named import Where, where
 from ._notify import Event, Reader, Subscription
+from ._open import OpenSpace
 from ._space import Space
 from ._step_results import step_result
 from ._steps import Step
@@ -28,6 +28,8 @@ from ._wait_queues import Waiter, WaitQueue, WaitQueues
 from ._worker import Worker
 
 connect = Client
+# Not in `__all__`, because `import *` would hide Python's own `open`.
+open = OpenSpace
 # Tracebacks show the public names.
 Claim.__module__ = Failure.__module__ = TupletError.__module__ = __name__
 
@@ -41,6 +43,7 @@ __all__ = [
     "Failure",
     "FinishedJob",
     "Matcher",
+    "OpenSpace",
     "Page",
     "Reader",
     "Schedule",

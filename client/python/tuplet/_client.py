@@ -21,6 +21,7 @@ from typing_extensions import Unpack
 from ._admin import Admin
 from ._connection import Connection, ConnectOptions
 from ._contract import log, message
+from ._folder import Folder
 from ._session import Sessions
 from ._space import Space
 from ._threads import wait_all
@@ -82,6 +83,8 @@ def _watch_forks() -> None:
     def after_in_child() -> None:
         for client in paused:
             client._closed = "the client belongs to the parent process"
+            if client._folder:
+                client._folder.release()
         forking.release()
         _wait_for_sleeping_threads()
 
@@ -128,8 +131,9 @@ class Client(Connection):
             an OpenTelemetry SDK.
     """
 
-    def __init__(self, url: str | None = None, **options: Unpack[ConnectOptions]) -> None:
-        super().__init__(url, **options)
+    def __init__(self, url: str | Folder | None = None, **options: Unpack[ConnectOptions]) -> None:
+        super().__init__(url.path if isinstance(url, Folder) else url, **options)
+        self._folder = url if isinstance(url, Folder) else None
         self.admin = Admin(self)
         self._workers: set[Worker] = set()
         self._sessions = Sessions(self, self._lease)
@@ -161,6 +165,16 @@ class Client(Connection):
         return Space(self, name, self._sessions, self._workers)
 
     async def __aenter__(self) -> Client:
+        try:
+            if self._folder:
+                self._program_id = await self._folder.open()
+            await self._wait_for_server()
+        except BaseException:
+            await self.close()
+            raise
+        return self
+
+    async def _wait_for_server(self) -> None:
         text, addresses = "still connecting; check that a server runs at %s", self._addresses
         notice = asyncio.get_running_loop().call_later(
             _QUIET_SECONDS, log.warning, text, " or ".join(addresses)
@@ -170,12 +184,8 @@ class Client(Connection):
             empty = message("google.protobuf.Empty")
             path = "/grpc.health.v1.Health/Check"
             await self._send(path, empty(), empty, timeout=_CONNECT_SECONDS)
-        except BaseException:
-            await self.close()
-            raise
         finally:
             notice.cancel()
-        return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
@@ -192,6 +202,8 @@ class Client(Connection):
                 worker._abort()
             await asyncio.wait([worker._task for worker in workers], timeout=_CLOSE_SECONDS)
         await wait_all([self._run(self._sessions.close(self._settling))], _CLOSE_SECONDS)
+        if self._folder:
+            await self._folder.close()
         self._closed = "the client was closed"
         self._loop.call_soon_threadsafe(self._end.set_result, None)
         for channel in itertools.chain(*self._channels):

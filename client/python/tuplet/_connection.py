@@ -136,6 +136,8 @@ class Connection:
         ]
         self._name = f"{socket.gethostname()[:100]}:{os.getpid()}"
         self._traces = traces
+        # The servers end its sessions when this lock in a folder is free. 0: none.
+        self._program_id = 0
         self._settling: set[Future[None]] = set()
         # This thread keeps the sessions while the program blocks its event loop.
         self._loop = asyncio.new_event_loop()

@@ -44,7 +44,8 @@ class Session:
 
     async def _open(self) -> None:
         sent, name = time.monotonic(), self._client._name
-        answer = await self._client._call("OpenSession", name=name, lease=duration_of(self._lease))
+        request = {"lease": duration_of(self._lease), "program_id": self._client._program_id}
+        answer = await self._client._call("OpenSession", name=name, **request)
         self.id, self.valid_until = answer.session_id, sent + self._lease
 
     async def keep(self) -> None:

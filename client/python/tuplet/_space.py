@@ -424,6 +424,7 @@ class Space(Grid):
             claim_options=options,
             batch_wait=duration_of(batch_wait),
             lease=duration_of(self._client._lease),
+            program_id=self._client._program_id,
         )
         offline = seconds_of(offline_timeout)
         return Worker(self, self._workers, start, template, offline, handler, on_dead, on_failure)

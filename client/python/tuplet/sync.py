@@ -1,12 +1,13 @@
 """The same calls for programs without asyncio.
 
-with tuplet.sync.connect("tuplet://127.0.0.1:7447") as client:
-    client.space("default").write(("order", 17, {"sku": "A"}))
+with tuplet.sync.open("./data") as space:
+    space.write(("order", 17, {"sku": "A"}))
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import CancelledError
 from functools import partial
@@ -19,7 +20,9 @@ from tuplet import _admin, _jobs, _notify
 from tuplet._claim import SyncBatch as Batch
 from tuplet._claim import SyncClaim as Claim
 from tuplet._connection import ConnectOptions
+from tuplet._folder import Folder
 from tuplet._named import T
+from tuplet._open import target_of
 from tuplet._space import ClaimOptions
 from tuplet._threads import block, blocking, delivering, resolved
 from tuplet._transaction import SyncTransaction as Transaction
@@ -49,7 +52,7 @@ class _Blocking:
 class Client(_Blocking):
     """Connects to a cluster, with the arguments of `tuplet.connect`."""
 
-    def __init__(self, url: str | None = None, **options: Unpack[ConnectOptions]) -> None:
+    def __init__(self, url: str | Folder | None = None, **options: Unpack[ConnectOptions]) -> None:
         self._client = tuplet.Client(url, **options)
         self.admin = Admin(self._client, self._client.admin)
         self._block(self._client.__aenter__)
@@ -191,6 +194,31 @@ class Space(_Blocking):
         return Worker(self._client, self._block(start))
 
 
+class OpenSpace(Space):
+    """Opens the space `default` in a folder or in a cluster: see `tuplet.open`."""
+
+    def __init__(
+        self,
+        location: str | os.PathLike[str],
+        *,
+        memory_bytes: int | None = None,
+        ignore_long_outage: bool = False,
+        **options: Unpack[ConnectOptions],
+    ) -> None:
+        self.client = Client(target_of(location, memory_bytes, ignore_long_outage), **options)
+        super().__init__(self.client._client, self.client._client.space("default"))
+
+    def close(self) -> None:
+        """Closes the client, and frees the folder."""
+        self.client.close()
+
+    def __enter__(self) -> OpenSpace:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
 class Subscription(_Blocking, Iterator[tuplet.Event[T]]):
     """Events for a `for` loop: see `tuplet.Subscription`."""
 
@@ -251,6 +279,17 @@ class Readers(_Blocking):
 
 
 connect = Client
+open = OpenSpace
 Claim.__name__, Claim.__module__ = "Claim", __name__
 
-__all__ = ["Batch", "Claim", "Client", "Space", "Subscription", "Transaction", "Worker", "connect"]
+__all__ = [
+    "Batch",
+    "Claim",
+    "Client",
+    "OpenSpace",
+    "Space",
+    "Subscription",
+    "Transaction",
+    "Worker",
+    "connect",
+]

@@ -1,7 +1,6 @@
 """Starts a real server in a temporary folder, for the tests of a program."""
 
 import re
-import shutil
 import subprocess
 import tempfile
 import time
@@ -9,14 +8,15 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from ._folder import find_command
+
 _START_SECONDS = 60
 
 
 @contextmanager
 def server(command: Sequence[str | Path] = ("tuplet",)) -> Iterator[str]:
     """Runs an empty server on a free port, and yields its URL. `command` starts the `tuplet` program."""
-    if not (program := shutil.which(command[0])):
-        raise FileNotFoundError(f"cannot find {command[0]}; add it to the PATH, or pass `command`")
+    program = find_command(command[0])
     with tempfile.TemporaryDirectory(prefix="tuplet-") as folder:
         log, end = Path(folder, "log"), time.monotonic() + _START_SECONDS
         # Tags and keys are in several partitions, as in a large cluster.

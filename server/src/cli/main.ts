@@ -22,10 +22,12 @@ if (args.length === 1 && args[0] === '--version') {
   );
   print(`${version} (${levelsText(levels)})`);
 }
-// The processes of `tuplet run` and of `tuplet serve --processes` need none of the commands.
+// The processes of `tuplet run`, of `tuplet serve --processes` and of Python's `open` need none of the commands.
 else if (args[0] === 'run-process' && process.send !== undefined)
   await (await import('@tuplet/tools/run/unit-process')).runUnitProcess(args[1] ?? '');
 else if (args[0] === 'serve-process' && process.send !== undefined)
   await (await import('./processes/node-process.ts')).runNodeProcess();
+else if (args[0] === 'open-process' && args.length === 3)
+  await (await import('../embedded/open-process.ts')).runOpenProcess(args[1] ?? '', args[2] ?? '');
 // Loading the commands takes several times as long as the rest.
 else await (await import('./run-tuplet.ts')).runTuplet(args);

@@ -66,7 +66,9 @@ test('no import of the server runs upwards', (t) => {
     sources.filter((path) => layerOf(path) < 0),
     [],
   );
-  const upwards = sources.flatMap((path) =>
+  // The first file of the command only chooses what to run, and no file imports it.
+  const layered = sources.filter((path) => path !== 'server/src/cli/main.ts');
+  const upwards = layered.flatMap((path) =>
     relativeImports(path)
       .filter((target) => layerOf(target) > layerOf(path))
       .map((target) => `${path} imports ${target}`),
