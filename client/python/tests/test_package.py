@@ -35,8 +35,8 @@ def test_a_copy_installs_without_the_repository(source, tmp_path):
     ("page", "info"),
     [("client/python/README.md", "py run"), ("docs/guides/other-languages.md", "py")],
 )
-def test_examples_print_what_their_page_shows(page, info, server, create_space, python):
-    for code, output in examples(page, info):
-        code = code.replace("tuplet://localhost:7447", server)
+def test_examples_print_what_their_page_shows(page, info, server, create_space, python, folder):
+    for number, (code, output) in enumerate(examples(page, info)):
+        code = code.replace("tuplet://localhost:7447", server).replace("./data", f"./{number}")
         example = python("-c", code.replace('"default"', repr(create_space())))
         assert (example.stdout.read(), example.wait()) == (output, 0), code
