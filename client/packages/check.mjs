@@ -112,28 +112,29 @@ const requiresOpen = `require('tuplet').open('./data').then((space) => space.wri
 
 const python = `
 import asyncio
+import sys
+import pydantic
 import tuplet
 
-async def square(claim: tuplet.Claim) -> list[tuple[str, int]]:
-    tag, n = claim.tuple
-    return [("squared", await claim.step("square", lambda key: n * n))]
+class Order(pydantic.BaseModel):
+    id: int
+
+async def ship(claim: tuplet.Claim[Order]) -> None:
+    async def commit(tx: tuplet.Transaction) -> None:
+        tx.write(("shipment", claim.tuple.id))
+    await claim.complete(commit)
 
 async def main() -> None:
-    async with tuplet.connect() as client:
-        space = client.space("default")
-        async with space.worker(("square", int), square):
-            await space.write(("square", 7))
-            assert await space.take(("squared", int)) == ("squared", 49)
+    async with tuplet.open("./data") as space:
+        await space.define(Order)
+        if sys.argv[1] == "order":
+            async with space.worker(tuplet.where(Order), ship):
+                await space.write(Order(id=7))
+                await space.read(("shipment", int))
+        else:
+            assert await space.take_if_exists(("shipment", 7))
 
 asyncio.run(main())`;
-const runsPython = `
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
-import { startTestNode } from 'tuplet/testing';
-const node = await startTestNode();
-const env = { ...process.env, TUPLET_SERVER: node.url };
-await promisify(execFile)('../python-environment/bin/python', ['main.py'], { env });
-await node.close();`;
 const wheel = readdirSync(built).find((name) => name.endsWith('.whl')) ?? 'tuplet.whl';
 const environment = join(base, 'python-environment');
 
@@ -196,12 +197,11 @@ const projects = {
     run: [['ava']],
   },
   Python: {
-    'package.json': '{ "type": "module" }',
     'main.py': python,
-    'main.js': runsPython,
     run: [
       ['../python-environment/bin/python', '-m', 'mypy', '--strict', 'main.py'],
-      ['node', 'main.js'],
+      ['../python-environment/bin/python', 'main.py', 'order'],
+      ['../python-environment/bin/python', 'main.py', 'check'],
     ],
   },
   'Command line': {
@@ -221,7 +221,7 @@ const projects = {
 /** Installs the Python package and a type checker. Runs while npm works, although that blocks this process. */
 const installWheel = `python3 -m venv --without-pip ${environment} && python3 -m pip \
   --python ${environment}/bin/python --disable-pip-version-check \
-  install --quiet --no-compile ${join(built, wheel)} mypy`;
+  install --quiet --no-compile ${join(built, wheel)} mypy pydantic`;
 
 let failed = 0;
 

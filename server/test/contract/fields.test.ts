@@ -161,7 +161,10 @@ const misuses = (space: Untyped, Seat: Untyped): [() => unknown, RegExp][] => [
   [() => space.delete(Seat(seat)), /a tuple that this SDK returned/],
   [() => Seat(1, 30, 'free'), /an object with id, price, state/],
   [() => space.define('a', { fields: { id: 'int' } }), /id needs a kind such as t.int/],
-  [() => space.define('a', { fields: { id: m.atLeast(0) } }), /for ranges or other conditions, use a schema/],
+  [
+    () => space.define('a', { fields: { id: m.atLeast(0) } }),
+    /for ranges or other conditions, use a schema/,
+  ],
   [() => space.define('a', { fields: ['id'] }), /an object such as/],
   [() => space.define('a', { fields, key: 'ID' }), /one of the fields id, price, state, got "ID"/],
   [() => space.define('a', { fields, priority: 'state' }), /state .* needs a number/],
