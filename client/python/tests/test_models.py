@@ -295,3 +295,34 @@ async def test_a_change_of_a_nested_model_that_is_not_put_gets_a_warning(
     await rides.put(Ride(id=1, km=2, stops=[Stop(cityName="Ulm")]))
     await rides.transact(reroute)
     assert ("field stops of tag 'ride'" in logged()) == is_lost
+
+
+class Street(BaseModel):
+    name: str
+
+
+class Route(BaseModel):
+    id: int
+    streets: list[Street]
+
+
+async def test_a_nested_model_keeps_the_keys_that_it_lacks(space):
+    await space.define(Route, key="id", unique=True)
+    await space.put(("route", 1, [{"name": "Markt", "floor": 3}]))
+    route = await space.get(Route, 1)
+    assert route == Route(id=1, streets=[Street(name="Markt")])
+    assert route.model_dump() == {"id": 1, "streets": [{"name": "Markt"}]}
+    route.streets[0] = route.streets[0].model_copy(update={"name": "Ring"})
+    await space.put(route)
+    assert await space.get("route", 1) == ("route", 1, [{"name": "Ring", "floor": 3}])
+
+
+class Price(BaseModel):
+    cents: Annotated[int, AfterValidator(lambda euros: 100 * euros)]
+
+
+async def test_a_validator_that_changes_its_own_result_stores_nothing(space):
+    await space.define(Price)
+    with pytest.raises(tuplet.TupletError, match="change field cents of Price at each read"):
+        await space.write(Price(cents=3))
+    assert await space.count() == 0

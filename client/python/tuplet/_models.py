@@ -18,6 +18,7 @@ from ._contract import TupletError
 TEXTS = (UUID, Decimal, date)
 """The types that a model stores as strings."""
 
+_UNKNOWN = "_tuplet_unknown"
 _SCALARS = (type(None), bool, int, float, str, bytes, datetime)
 # Stored values have the names of the fields, and even a strict model must accept a UUID as a string.
 _AS_STORED: dict[str, Any] = {"by_name": True, "by_alias": False, "strict": False}
@@ -54,22 +55,43 @@ def dumped(value: Any) -> Any:
     if is_model(type(value)):
         names = type(value).model_fields
         fields = {name: each for name, each in vars(value).items() if name in names}
-        return dumped({**fields, **(value.model_extra or {})})
+        return dumped({**vars(value).get(_UNKNOWN, {}), **fields, **(value.model_extra or {})})
     return str(value) if isinstance(value, TEXTS) else value
 
 
 def validated(cls: Any, values: dict[str, Any]) -> Any:
     """The instance for stored values. Raises FIELD_MISMATCH."""
     try:
-        return cls.model_validate(values, **_AS_STORED)
+        model = cls.model_validate(values, **_AS_STORED)
     except Exception as error:
         raise _mismatch(cls, error) from None
+    _keep_unknown(model, values)
+    return model
+
+
+def _keep_unknown(value: Any, stored: Any) -> None:
+    """Lets each nested model carry the stored keys that it lacks. A newer program may have added them."""
+    if isinstance(value, (list, tuple)) and isinstance(stored, list) and len(value) == len(stored):
+        for pair in zip(value, stored):
+            _keep_unknown(*pair)
+    elif isinstance(stored, dict) and (isinstance(value, dict) or is_model(type(value))):
+        known = dict(value)
+        for key in known.keys() & stored.keys():
+            _keep_unknown(known[key], stored[key])
+        unknown = {key: each for key, each in stored.items() if key not in known}
+        if unknown and not isinstance(value, dict):
+            vars(value)[_UNKNOWN] = unknown  # `model_copy` keeps it, and `==` ignores it.
 
 
 def stored_model(model: Any) -> dict[str, Any]:
     """The values to write. It validates again, because a model can change, or skip its validation."""
     values: dict[str, Any] = dumped(validated(type(model), dumped(model)))
     _check_storable(type(model), values)
+    # Each read validates them again.
+    for name, again in dumped(validated(type(model), dumped(values))).items():
+        if repr(again) != repr(values.get(name)):
+            text = f"the validators would change {_place(type(model), (name,))} at each read"
+            raise TupletError("FIELD_MISMATCH", text, "Move the transformation out of the model.")
     return values
 
 

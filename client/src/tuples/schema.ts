@@ -61,7 +61,11 @@ export class FieldSchema {
   /** What to store for a value of the program. */
   write(given: unknown): Writable {
     const output = this.#stableOutput(given) ?? null;
-    return withEntries(given, output, (record) => record[unknownEntries] as Entries) as Writable;
+    const whole = withEntries(given, output, (record) => record[unknownEntries] as Entries);
+    // A schema that migrates an entry also removes it. That entry would overwrite its successor at the next read.
+    const again = this.#validate(readBack(whole));
+    const isSame = !again.issues && isDeepStrictEqual(readBack(again.value), readBack(output));
+    return (isSame ? whole : output) as Writable;
   }
 
   /** The schema's output for a stored value. */

@@ -114,6 +114,16 @@ testWithSpace('an invalid stored value loses no tuple, and can be repaired', asy
   await view.close();
 });
 
+testWithSpace('an entry that a schema has migrated does not undo a change', async (t, space) => {
+  const stored = z.object({ plz: z.string().optional(), zip: z.string().optional() });
+  const fields = { id: m.int, address: stored.transform(({ plz, zip }) => ({ zip: plz ?? zip })) };
+  const Order = await space.define('order', { fields, ...byId });
+  await space.put(['order', 1, { plz: '53111' }]);
+  const order = await space.read(Order.where());
+  await space.put(Order({ ...order, address: { ...order.address, zip: '10115' } }));
+  t.like(await space.get(Order, 1), { address: { zip: '10115' } });
+});
+
 const unusable = {
   'changes its output': [z.number().transform((n) => n * 100), /change it at each read/],
   'rejects its output': [z.number().transform(String), /reject it at the next read/],

@@ -105,7 +105,8 @@ test('the tools import nothing of the server, only the SDK', (t) => {
   const tools = all.filter((path) => /^client\/tools\/src\/.*\.tsx?$/.test(path));
   t.true(tools.length > 0);
   const outside = tools.flatMap((path) =>
-    [...text(path).matchAll(/(?:from|import\() ?'([^']+)'/g)]
+    // An indented import is an example in a help text.
+    [...text(path).matchAll(/(?:^\S.*from|import\() ?'([^']+)'/gm)]
       .map(([, target = '']) => target)
       .filter((target) =>
         target.startsWith('.')
