@@ -9,10 +9,11 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 const jobs = ['open the account', 'pay in 100', 'pay out 70', 'close the account'];
 
-await using client = (await open(TUPLET_SERVER, { name: 'accounts' })).client;
+await using tuplet = await open(TUPLET_SERVER, { name: 'accounts' });
+const { client } = tuplet;
 await client.admin.createSpace('accounts', { ifNotExists: true });
 const accounts = client.space('accounts');
 // Of the tuples ['job', customer, job], workers get the oldest one of each customer (field 1).

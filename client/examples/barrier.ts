@@ -10,7 +10,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 const [, , job = 'monday', name = 'ann', count = '2'] = process.argv;
 
 await using space = await open(TUPLET_SERVER, { name: `barrier ${name}` });

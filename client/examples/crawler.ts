@@ -9,9 +9,10 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 
-await using client = (await open(TUPLET_SERVER, { name: 'crawler' })).client;
+await using tuplet = await open(TUPLET_SERVER, { name: 'crawler' });
+const { client } = tuplet;
 await client.admin.createSpace('web', { maxErrors: 3, ifNotExists: true });
 const web = client.space('web');
 // Of the tuples ['page', host, url], workers get one at a time for each host (field 1).

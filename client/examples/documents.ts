@@ -15,14 +15,15 @@ import { text as readText } from 'node:stream/consumers';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Failure, open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447', SESSION_LEASE_MS = '10000' } = process.env;
+const { TUPLET_SERVER = './data', SESSION_LEASE_MS = '10000' } = process.env;
 const { PROVIDER_URL = '', WEBHOOK_URL = '', PORT = '0' } = process.env;
 const uploadBytesMax = 2 * 1024 * 1024;
 // A job can wait for 3 MiB of tuples. That is enough for 263 chunks with vectors of 8 KiB.
 const chunkPattern = /.{1,8000}/gsu;
 
 const sessionLeaseMs = Number(SESSION_LEASE_MS);
-await using client = (await open(TUPLET_SERVER, { name: 'documents', sessionLeaseMs })).client;
+await using tuplet = await open(TUPLET_SERVER, { name: 'documents', sessionLeaseMs });
+const { client } = tuplet;
 await client.admin.createSpace('documents', {
   tupleBytesMax: 3 * 1024 * 1024,
   maxErrors: 0, // a 429 counts as an error, and must never make a job dead

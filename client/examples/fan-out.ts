@@ -9,7 +9,7 @@
  */
 import { open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 const [, , name = 'ann'] = process.argv;
 
 await using space = await open(TUPLET_SERVER, { name: `reader ${name}` });

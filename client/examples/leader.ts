@@ -8,9 +8,10 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Claim, open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 
-await using client = (await open(TUPLET_SERVER, { name: 'leader' })).client;
+await using tuplet = await open(TUPLET_SERVER, { name: 'leader' });
+const { client } = tuplet;
 // Each crash of a leader counts as a failure. 0 means that the tuple survives any number of them.
 await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');

@@ -9,10 +9,11 @@ import { readFile, rename, writeFile } from 'node:fs/promises';
 import { setTimeout as pause } from 'node:timers/promises';
 import { open } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 const [, , file = 'counter.txt'] = process.argv;
 
-await using client = (await open(TUPLET_SERVER, { name: 'lock' })).client;
+await using tuplet = await open(TUPLET_SERVER, { name: 'lock' });
+const { client } = tuplet;
 // Each crash of a holder counts as a failure. 0 means that a lock survives any number of them.
 await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');

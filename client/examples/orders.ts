@@ -9,7 +9,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 const price = 50;
 const stock = new Map([
   ['book', { shelf: 'A', postage: 3 }],
@@ -17,7 +17,8 @@ const stock = new Map([
   ['chair', { shelf: 'C', postage: 12 }],
 ]);
 
-await using client = (await open(TUPLET_SERVER, { name: 'orders' })).client;
+await using tuplet = await open(TUPLET_SERVER, { name: 'orders' });
+const { client } = tuplet;
 // An order is dead after three errors in the same stage. Crashes are no errors.
 await client.admin.createSpace('shop', { maxErrors: 3, ifNotExists: true });
 const shop = client.space('shop');

@@ -5,7 +5,7 @@
  */
 import { open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 
 await using space = await open(TUPLET_SERVER, { name: 'producer' });
 for (let n = 1; n <= 10; n += 1) await space.write(['square', n]);

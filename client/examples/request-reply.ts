@@ -10,7 +10,7 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import { open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 const patienceMs = 60_000;
 
 await using space = await open(TUPLET_SERVER, { name: 'request-reply' });

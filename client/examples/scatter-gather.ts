@@ -9,7 +9,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 const parts = 10;
 
 await using space = await open(TUPLET_SERVER, { name: 'scatter-gather' });

@@ -7,10 +7,11 @@
  */
 import { open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 const downloadsMax = 3;
 
-await using client = (await open(TUPLET_SERVER, { name: 'semaphore' })).client;
+await using tuplet = await open(TUPLET_SERVER, { name: 'semaphore' });
+const { client } = tuplet;
 // Each crash of a holder counts as a failure. 0 means that a permit survives any number of them.
 await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');

@@ -8,7 +8,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 
 await using space = await open(TUPLET_SERVER, { name: 'worker' });
 const worker = space.worker(

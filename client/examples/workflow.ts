@@ -10,9 +10,10 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Claim, Failure, open, t } from 'tuplet';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 
-await using client = (await open(TUPLET_SERVER, { name: 'workflow' })).client;
+await using tuplet = await open(TUPLET_SERVER, { name: 'workflow' });
+const { client } = tuplet;
 await client.admin.createSpace('checkout', { ifNotExists: true });
 const space = client.space('checkout');
 await space.define('order', { rate: { total: '5/s' } });

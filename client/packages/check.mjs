@@ -200,6 +200,14 @@ const projects = {
     'main.py': python,
     run: [
       ['../python-environment/bin/python', '-m', 'mypy', '--strict', 'main.py'],
+      [
+        '../python-environment/bin/python',
+        '-m',
+        'pyright',
+        '--pythonpath',
+        '../python-environment/bin/python',
+        'main.py',
+      ],
       ['../python-environment/bin/python', 'main.py', 'order'],
       ['../python-environment/bin/python', 'main.py', 'check'],
     ],
@@ -218,10 +226,11 @@ const projects = {
   },
 };
 
-/** Installs the Python package and a type checker. Runs while npm works, although that blocks this process. */
+const pythonTools = ['mypy', 'pyright', 'pydantic'].map((name) => `${name}==${versions[name]}`);
+/** Installs the Python package and its tools. Runs while npm works, although that blocks this process. */
 const installWheel = `python3 -m venv --without-pip ${environment} && python3 -m pip \
   --python ${environment}/bin/python --disable-pip-version-check \
-  install --quiet --no-compile ${join(built, wheel)} mypy pydantic`;
+  install --quiet --no-compile ${join(built, wheel)} ${pythonTools.join(' ')}`;
 
 let failed = 0;
 

@@ -21,6 +21,9 @@ export const versions = {
   zod: '4.7.2',
   valibot: '1.6.0',
   arktype: '3.0.11',
+  mypy: '2.5.0',
+  pyright: '1.1.414',
+  pydantic: '2.14.4',
 };
 
 const pinned = (name) => (name in versions ? `${name}@${versions[name]}` : name);
@@ -59,7 +62,7 @@ const run = (...args) => promisify(execFile)('node', [process.argv[2], ...args],
 try {
   assert.equal((await run('order', process.cwd() + '/served')).stderr, '');
   assert.ok(await space.takeIfExists(['shipment', 7, 0]), 'the claim was lost');
-  await assert.rejects(run('order'), /install it in a folder above the bundle/);
+  await assert.rejects(run('order'), /install it in the bundle's folder/);
 } finally {
   rmSync(cwd, { recursive: true });
 }`;
@@ -88,7 +91,12 @@ export const quickSetups = {
   },
   pnpm: {
     ...shop,
-    run: [npx('pnpm', `pnpm add ${archive}`), twice('node main.mjs'), 'npx tuplet --version'],
+    run: [
+      npx('pnpm', `pnpm add ${archive}`),
+      twice('node main.mjs'),
+      'npx tuplet --version',
+      'test $(du -sm node_modules | cut -f 1) -le 28',
+    ],
   },
   'Zod, Valibot and ArkType': {
     'package.json': '{ "private": true }',

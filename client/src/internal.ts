@@ -8,4 +8,4 @@ export { renewSessions, setProgram } from './client.ts';
 export { jobOutcomes } from './jobs/history.ts';
 export type * from './signatures.ts';
 export { templateBytes } from './tuples/template.ts';
-export { meantTags, missedTag, tagHint } from './workers/tag-hints.ts';
+export { similarTags, similarUnclaimedTag, tagHint } from './workers/tag-hints.ts';

@@ -50,6 +50,7 @@ export {
   partitionOfRevision,
 } from './layout.ts';
 export {
+  countedTagsMax,
   doneBytesDefault,
   durationMsMax,
   failureLimitMax,

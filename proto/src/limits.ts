@@ -62,3 +62,6 @@ export const noFailureLimit: number = 2 ** 32 - 1;
  * jobs.
  */
 export const doneBytesDefault: number = 256 * 1_024 * 1_024;
+
+/** Number of tags that a partition counts for a space. More are ids rather than kinds of jobs. */
+export const countedTagsMax = 63;

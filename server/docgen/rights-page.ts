@@ -21,7 +21,7 @@ const notes = `
 - An administrator can do everything, also with tuples.
 - Health checks need no credentials.
 
-Workers of the SDK need \`take\`, and \`write\` for their results. Without \`read\`, they do not warn of [stranded jobs](../guides/change-a-job.md#find-and-repair-stranded-jobs). Hints at a misspelled tag need \`read\` and \`observe\`.
+Workers of the SDK need \`take\`, and \`write\` for their results. Without \`read\`, they do not warn of [stranded jobs](../guides/change-a-job.md#find-and-repair-stranded-jobs). Hints about a misspelled tag need \`read\` and \`observe\`.
 
 \`cancel\`, \`delete\` and \`redrive\` of the SDK need \`take\`.
 

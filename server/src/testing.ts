@@ -19,5 +19,6 @@ export type { TestNode, TestNodeOptions };
 
 /** Starts a test node. */
 export function startTestNode(options?: TestNodeOptions): Promise<TestNode> {
+  // This keeps the internal options out of the published types.
   return start(options);
 }

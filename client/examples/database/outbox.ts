@@ -10,7 +10,7 @@ import pg from 'pg';
 import { metaOf, open, t } from 'tuplet';
 import { pump, writeBehind } from 'tuplet/postgres';
 
-const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
+const { TUPLET_SERVER = './data' } = process.env;
 const database = new pg.Pool(); // reads PGHOST, PGDATABASE, PGUSER and PGPASSWORD
 await using space = await open(TUPLET_SERVER, { name: 'shop' });
 

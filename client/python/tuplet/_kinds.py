@@ -11,7 +11,7 @@ from functools import cache
 from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
 
 from ._contract import TupletError
-from ._models import TEXTS, dumped, hints_of, is_model
+from ._models import STORED_AS_STRING, dumped, hints_of, is_model
 
 KINDS: dict[Any, str] = {
     bool: "bool",
@@ -93,4 +93,4 @@ def _model_kind(name: str, hint: Any, seen: set[type]) -> dict[str, Any]:
         return {"kind": "record" if origin is dict else "list"}
     if origin is sys.modules["pydantic"].AwareDatetime:
         return {"kind": "timestamp"}
-    return {"kind": "string"} if origin in TEXTS else _kind(name, hint, _MODEL_TYPES)
+    return {"kind": "string"} if origin in STORED_AS_STRING else _kind(name, hint, _MODEL_TYPES)

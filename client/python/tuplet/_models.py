@@ -15,7 +15,7 @@ from uuid import UUID
 
 from ._contract import TupletError
 
-TEXTS = (UUID, Decimal, date)
+STORED_AS_STRING = (UUID, Decimal, date)
 """The types that a model stores as strings."""
 
 _UNKNOWN = "_tuplet_unknown"
@@ -56,7 +56,7 @@ def dumped(value: Any) -> Any:
         names = type(value).model_fields
         fields = {name: each for name, each in vars(value).items() if name in names}
         return dumped({**vars(value).get(_UNKNOWN, {}), **fields, **(value.model_extra or {})})
-    return str(value) if isinstance(value, TEXTS) else value
+    return str(value) if isinstance(value, STORED_AS_STRING) else value
 
 
 def validated(cls: Any, values: dict[str, Any]) -> Any:
@@ -90,7 +90,7 @@ def stored_model(model: Any) -> dict[str, Any]:
     # Each read validates them again.
     for name, again in dumped(validated(type(model), dumped(values))).items():
         if repr(again) != repr(values.get(name)):
-            text = f"the validators would change {_place(type(model), (name,))} at each read"
+            text = f"the validators would change {_describe(type(model), (name,))} at each read"
             raise TupletError("FIELD_MISMATCH", text, "Move the transformation out of the model.")
     return values
 
@@ -119,7 +119,7 @@ def _mismatch(cls: type, error: Any, *outer: str) -> TupletError:
         problems = [((*outer, *each["loc"]), each["msg"]) for each in error.errors()]
     else:
         problems = [(outer, f"a validator raised {error!r}")]
-    text = "; ".join(f"{_place(cls, path)} is invalid: {why}" for path, why in problems)
+    text = "; ".join(f"{_describe(cls, path)} is invalid: {why}" for path, why in problems)
     return TupletError("FIELD_MISMATCH", text, "Correct the value, or the class.")
 
 
@@ -128,12 +128,12 @@ def _check_storable(cls: type, value: Any, *path: object) -> None:
         for key, each in value.items() if isinstance(value, dict) else enumerate(value):
             _check_storable(cls, each, *path, key)
     elif isinstance(value, datetime) and value.utcoffset() is None:
-        text = f"{_place(cls, path)} is a naive datetime"
+        text = f"{_describe(cls, path)} is a naive datetime"
         raise TupletError("FIELD_MISMATCH", text, "Give it a time zone.")
     elif not isinstance(value, _SCALARS):
-        text = f"{_place(cls, path)} is a {type(value).__name__}"
+        text = f"{_describe(cls, path)} is a {type(value).__name__}"
         raise TupletError("FIELD_MISMATCH", text, "Use a type that a field can hold.")
 
 
-def _place(cls: type, path: tuple[object, ...]) -> str:
+def _describe(cls: type, path: tuple[object, ...]) -> str:
     return f"field {'.'.join(map(str, path))} of {cls.__name__}" if path else cls.__name__

@@ -44,7 +44,7 @@ class OpenSpace(Space):
         **options: Unpack[ConnectOptions],
     ) -> None:
         self.client = client = Client(
-            target_of(location, memory_bytes, ignore_long_outage), **options
+            parse_location(location, memory_bytes, ignore_long_outage), **options
         )
         super().__init__(client, "default", client._sessions, client._workers)
 
@@ -63,7 +63,7 @@ class OpenSpace(Space):
         return self.__aenter__().__await__()
 
 
-def target_of(
+def parse_location(
     location: str | os.PathLike[str], memory_bytes: int | None, ignore_long_outage: bool
 ) -> str | Folder:
     """The URL or the folder for a client."""

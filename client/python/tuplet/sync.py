@@ -22,7 +22,7 @@ from tuplet._claim import SyncClaim as Claim
 from tuplet._connection import ConnectOptions
 from tuplet._folder import Folder
 from tuplet._named import T
-from tuplet._open import target_of
+from tuplet._open import parse_location
 from tuplet._space import ClaimOptions
 from tuplet._threads import block, blocking, delivering, resolved
 from tuplet._transaction import SyncTransaction as Transaction
@@ -205,7 +205,7 @@ class OpenSpace(Space):
         ignore_long_outage: bool = False,
         **options: Unpack[ConnectOptions],
     ) -> None:
-        self.client = Client(target_of(location, memory_bytes, ignore_long_outage), **options)
+        self.client = Client(parse_location(location, memory_bytes, ignore_long_outage), **options)
         super().__init__(self.client._client, self.client._client.space("default"))
 
     def close(self) -> None:

@@ -65,7 +65,10 @@ export function toUpdate(template: unknown, values: unknown): ChangeInit {
     // Otherwise a misspelt variable would leave the field as it is.
     if (value === undefined) rejectOption(field, value, 'a value, or null to clear the field');
     const fieldIndex = positionOf(prepared, field);
-    const checked = prepared.names.reduce((each, names) => names.checked(fieldIndex, each), value);
+    const checked = prepared.names.reduce(
+      (each, names) => names.toStoredField(fieldIndex, each),
+      value,
+    );
     return { fieldIndex, value: valueBytes(checked) };
   });
   return { kind: { kind: 'update', value: { template: prepared.encode(), fields } } };

@@ -39,7 +39,7 @@ export interface Names {
   /** Returns a tuple with named fields. */
   convert(values: readonly Value[]): object;
   /** What to store for a value of the field at this position. Throws if it does not fit. */
-  checked(position: number, value: Writable): Writable;
+  toStoredField(position: number, value: Writable): Writable;
   /** Throws the error for an unknown name. */
   rejectName(name: string): never;
 }

@@ -113,12 +113,12 @@ export class Naming implements Converter, Names {
 
   /** The list for a tuple of this type. The program can have changed it. */
   toList(tuple: unknown): readonly Writable[] {
-    const values = this.#valuesOf(tuple).map((value, at) => this.checked(at + 1, value));
+    const values = this.#valuesOf(tuple).map((value, at) => this.toStoredField(at + 1, value));
     return [this.tag, ...values, ...(this.#newerFieldsOf(tuple)?.values ?? [])];
   }
 
   /** What to store for a value of the field at a position, from 1. The server checks only its kind. */
-  checked(position: number, value: Writable): Writable {
+  toStoredField(position: number, value: Writable): Writable {
     const { definition, hasContents, schema } = this.#fields[position - 1] ?? {};
     if (schema !== undefined) return schema.write(value);
     if (definition && hasContents && value !== null && !hasContents(encodeTuple([toStored(value)])))

@@ -108,12 +108,12 @@ export class FieldSchema {
     try {
       result = this.#schema['~standard'].validate(value);
     } catch (error) {
-      return { issues: [{ message: `it has thrown: ${messageOf(error)}` }] };
+      return { issues: [{ message: `the schema threw ${messageOf(error)}` }] };
     }
     if (!('then' in result)) return result;
     // Zod also returns a promise if a check throws.
     result.catch(() => {});
-    return { issues: [{ message: 'it has thrown, or is asynchronous; use a synchronous schema' }] };
+    return { issues: [{ message: 'the schema threw, or is asynchronous; use a synchronous one' }] };
   }
 
   #mismatch(problem: string, issues: readonly Issue[], value: unknown): TupletError {

@@ -1,26 +1,24 @@
 /** Finds the tag that was meant by a misspelled one, from the statistics of a space. */
-import { areTagsAlike, type PatternSpec } from '@tuplet/proto';
+import { areTagsAlike, countedTagsMax, type PatternSpec } from '@tuplet/proto';
 import type { Admin } from '../admin/admin.ts';
 import type { ClusterDescription, TagLoad } from '../admin/cluster.ts';
 import { TupletError } from '../error.ts';
 import { warnOnce } from '../warn-once.ts';
 
-/** Servers list at most this many tags of a space, so a full list can lack a tag that is in use. */
-const listedTagsMax = 63;
 /** The pauses before the checks of a worker, in ms. Each check asks all nodes, so they end after 10 minutes. */
 const pausesMs = [5_000, 10_000, 20_000, 40_000, 80_000, 160_000, 320_000];
 
-/** The tags that are like one that the servers have not seen in this space. Empty if they have seen it. */
-export function meantTags(tag: string, loads: readonly TagLoad[]): readonly TagLoad[] {
-  if (loads.length >= listedTagsMax || loads.some((load) => load.tag === tag)) return [];
+/** The known tags that resemble `tag`. None if `tag` itself is known, or may be missing from a full list. */
+export function similarTags(tag: string, loads: readonly TagLoad[]): readonly TagLoad[] {
+  if (loads.length >= countedTagsMax || loads.some((load) => load.tag === tag)) return [];
   return loads.filter((load) => areTagsAlike(tag, load.tag));
 }
 
 /** The tag that a worker probably means. It has tuples that no worker has touched. */
-export function missedTag(tag: string, loads: readonly TagLoad[]): string | undefined {
+export function similarUnclaimedTag(tag: string, loads: readonly TagLoad[]): string | undefined {
   const isUntouched = ({ ready, records, claimed, handed, done, kept }: TagLoad): boolean =>
     ready + records > 0 && claimed + handed + done + kept === 0;
-  return meantTags(tag, loads).find(isUntouched)?.tag;
+  return similarTags(tag, loads).find(isUntouched)?.tag;
 }
 
 /**
@@ -36,11 +34,13 @@ export function watchTags(
 ): void {
   const check = async (): Promise<void> => {
     if (!isUnused()) return;
-    const loads = (await described(admin)).spaces.find(({ name }) => name === space)?.tags;
+    const loads = (await describeClusterOnce(admin)).spaces.find(
+      ({ name }) => name === space,
+    )?.tags;
     if (loads === undefined || !isUnused()) return;
     const unseen = tagsOf(patterns).filter((tag) => !loads.some((load) => load.tag === tag));
     for (const tag of unseen) {
-      const meant = missedTag(tag, loads);
+      const meant = similarUnclaimedTag(tag, loads);
       if (meant !== undefined) return warnOnce(tagHint('a worker', space, tag, meant));
     }
     if (unseen.length > 0) checkLater();
@@ -66,14 +66,14 @@ function tagsOf(patterns: readonly PatternSpec[]): readonly string[] {
 }
 
 /** The open call of each client. Workers that have started together share it. */
-const calls = new WeakMap<Admin, Promise<ClusterDescription>>();
+const pendingDescriptions = new WeakMap<Admin, Promise<ClusterDescription>>();
 
-function described(admin: Admin): Promise<ClusterDescription> {
+function describeClusterOnce(admin: Admin): Promise<ClusterDescription> {
   const call =
-    calls.get(admin) ??
+    pendingDescriptions.get(admin) ??
     admin
       .describeCluster({ withSpaces: true, timeoutMs: 2_000 })
-      .finally(() => calls.delete(admin));
-  calls.set(admin, call);
+      .finally(() => pendingDescriptions.delete(admin));
+  pendingDescriptions.set(admin, call);
   return call;
 }

@@ -128,7 +128,7 @@ const unusable = {
   'changes its output': [z.number().transform((n) => n * 100), /change it at each read/],
   'rejects its output': [z.number().transform(String), /reject it at the next read/],
   'is asynchronous': [z.number().refine(async () => true), /asynchronous/],
-  throws: [v.custom(() => JSON.parse('{')), /has thrown/],
+  throws: [v.custom(() => JSON.parse('{')), /schema threw/],
 } as const;
 
 for (const [problem, [price, message]] of Object.entries(unusable))

@@ -42,6 +42,7 @@ Templates:  * any   ?int a kind   >=2 <5 1..9 ranges   ^pre prefix   a|b one of 
             []?int a list of ints   contains[a,b] a list with a and b
             ...null like ..., but missing fields count as null
 Tags:       job   all tuples with this tag, like job,...   job,   those with no other field
+            (to remove all matches, you must write job,...)
 Names:      seat,id:1,price:30,state:free   seat,price:<50   (see \`tuplet define --fields\`)
 Kinds:      ${kindNames.join(', ')};
             640.0 is a float: ?int does not match it. ?float and ?number match both 640.0 and 640`;

@@ -6,7 +6,7 @@ import { UsageError } from '../exit.ts';
 import { formatValue } from '../language/format.ts';
 
 /** A value, and the steps that lead to it: a position in the tuple, and then keys of records. */
-interface Placed {
+interface KeyPart {
   readonly path: readonly string[];
   readonly value: Writable;
 }
@@ -36,7 +36,7 @@ export async function keyTemplate(space: Space, tag: Writable, key: Writable): P
 }
 
 /** A matcher for each first step of the paths. */
-function matchersFor(all: readonly Placed[]): Record<string, TemplateField> {
+function matchersFor(all: readonly KeyPart[]): Record<string, TemplateField> {
   const matchers = all.map(({ path: [first, ...others], value }) => {
     if (others.length === 0) return [first, value];
     const inside = all

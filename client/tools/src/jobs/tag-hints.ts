@@ -1,6 +1,6 @@
 /** Finds misspelled tags in a typed template, and in the templates of idle workers. */
 import { type Client, type Template, t } from '@tuplet/client';
-import { meantTags, missedTag, tagHint, templateBytes } from '@tuplet/client/internal';
+import { similarTags, similarUnclaimedTag, tagHint, templateBytes } from '@tuplet/client/internal';
 import { say } from '../terminal.ts';
 import { ifUnanswered } from './causes.ts';
 import { tagTest } from './held-back.ts';
@@ -23,7 +23,7 @@ export async function sayTagHints(
   for (const { name: space, tags: loads } of cluster.spaces) {
     if (only !== undefined && space !== only) continue;
     for (const tag of tagsIn(patternsOf(templateBytes(template)))) {
-      const [meant] = meantTags(tag, loads);
+      const [meant] = similarTags(tag, loads);
       if (meant === undefined) continue;
       const [typed, other] = [tag, meant.tag].map((each) => JSON.stringify(each));
       say(`tuplet: no tuple in space ${space} has the tag ${typed}; did you mean ${other}?`);
@@ -34,7 +34,7 @@ export async function sayTagHints(
       here.flatMap(({ name, tags }) => tags.map((tag) => [tag, name] as const)),
     );
     for (const [tag, name] of names) {
-      const meant = missedTag(tag, loads);
+      const meant = similarUnclaimedTag(tag, loads);
       if (meant !== undefined && tagTest(template)(meant))
         say(`tuplet: ${tagHint(name, space, tag, meant)}`);
     }

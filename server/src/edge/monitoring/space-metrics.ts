@@ -1,6 +1,6 @@
 /** The metrics with the label `space`: tuples, events, quotas and waiting calls. */
 
-import { decodeValue } from '@tuplet/proto';
+import { countedTagsMax, decodeValue } from '@tuplet/proto';
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { LoggedEventKind } from '../../core/partition/events/event-codec.ts';
@@ -9,7 +9,6 @@ import type { SpaceReaders } from '../../core/partition/events/named-readers.ts'
 import { holdsBack } from '../../core/partition/grid/definition.ts';
 import type { SpaceHistory } from '../../core/partition/jobs/history/space-history.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
-import { countedTagsMax } from '../../core/partition/store/tag-counts.ts';
 import type { Leader } from '../../core/partition-leader/leader.ts';
 import type { Queue } from '../../core/partition-leader/search/queues/queue.ts';
 import type { ContendedRecord, SpaceLoad, TagLoad } from '../../schema/gen/coordination.ts';

@@ -1,10 +1,15 @@
 /** Counts the waiting jobs by the tag that they want, for metrics. */
-import { decodeValue, initialPartitionOf, Reader, type Routing } from '@tuplet/proto';
+import {
+  countedTagsMax,
+  decodeValue,
+  initialPartitionOf,
+  Reader,
+  type Routing,
+} from '@tuplet/proto';
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { layoutOf } from '../../core/cluster/space-checks.ts';
 import type { WaitTable } from '../../core/partition/jobs/wait-table.ts';
-import { countedTagsMax } from '../../core/partition/store/tag-counts.ts';
 import { fromByteString } from '../../schema/fields.ts';
 import type { Need, WaitRequest } from '../../schema/gen/log.ts';
 import { type Metric, values } from './metric.ts';

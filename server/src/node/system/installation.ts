@@ -12,6 +12,6 @@ export function installedRequire(): NodeJS.Require {
       // Try the next place.
     }
   throw new Error(
-    "a bundle needs the package tuplet to serve a folder; install it in a folder above the bundle, or add to next.config.js: outputFileTracingIncludes: { '/*': ['./node_modules/{tuplet,@koromix}/**'] }",
+    "a bundle needs the package tuplet to serve a folder; install it in the bundle's folder or a parent. For the standalone output of Next.js, add to next.config.js: outputFileTracingIncludes: { '/*': ['./node_modules/{tuplet,@koromix}/**'] }",
   );
 }

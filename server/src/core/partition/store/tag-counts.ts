@@ -2,7 +2,15 @@
  * Counts the tuples of each tag by state, so that operators see each kind of job without a search.
  * Replicas can count differently: nothing here is replicated, and no log entry depends on it.
  */
-import { equalBytes, FieldOffsets, hash32, NumberMap, type Run, StoredTag } from '@tuplet/proto';
+import {
+  countedTagsMax,
+  equalBytes,
+  FieldOffsets,
+  hash32,
+  NumberMap,
+  type Run,
+  StoredTag,
+} from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { PartitionTag, TagLoad } from '../../../schema/gen/coordination.ts';
@@ -14,8 +22,6 @@ import type { TupleStore } from './tuple-store.ts';
 /** Maximum size of a tag that is counted by name: a string of 64 bytes with its kind and length. */
 const countedTagBytesMax = 66;
 
-/** Number of tags that a partition counts for a space. More are ids rather than kinds of jobs. */
-export const countedTagsMax = 63;
 /** Number of rows that one call scans for the oldest tuple of a tag. The next call continues. */
 const scannedRowsMax = 50_000;
 /** Added to the number of a row's tag while its tuple waits for another attempt. */
