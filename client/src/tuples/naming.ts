@@ -2,7 +2,7 @@
 import { isDate } from 'node:util/types';
 import { encodeTemplate, encodeTuple, Kind, kindNames, mostSimilar } from '@tuplet/proto';
 import { type Method, thrown } from '../calls/caller.ts';
-import { type Field, rejectOption, shown } from '../calls/options.ts';
+import { rejectOption, shown } from '../calls/options.ts';
 import { errorFor, TupletError } from '../error.ts';
 import { newMark } from './mark.ts';
 import { type Convert, Matcher, type Names, Nullable, Union } from './matched.ts';
@@ -58,11 +58,7 @@ export class Naming implements Converter, Names {
   readonly #fields: readonly NamedField[];
 
   /** Throws if a type cannot be that of a field. */
-  constructor(
-    tag: Value,
-    types: FieldTypes | readonly FieldDefinition[],
-    key: readonly Field[] = [],
-  ) {
+  constructor(tag: Value, types: FieldTypes | readonly FieldDefinition[]) {
     // In an object literal, this name sets the prototype, so the server would not see the field.
     const prototype: unknown = Object.getPrototypeOf(types);
     if (prototype instanceof Matcher || prototype instanceof Nullable) {
@@ -71,15 +67,12 @@ export class Naming implements Converter, Names {
       throw errorFor('REQUEST_INVALID', message, { field: 'fields' });
     }
     this.tag = tag;
-    const inKey = new Set(key.map((field) => String(field).split('.')[0]));
     this.#fields = Array.isArray(types)
       ? types.map((definition) => ({ definition }))
-      : Object.entries(types).map(([name, type], at) => {
+      : Object.entries(types).map(([name, type]) => {
           if (!isSchema(type)) return namedField(name, type);
           const schema = new FieldSchema(type, name, tag);
-          // A key can have a default, but the server needs its value.
-          const nullable = schema.isOptional() && !inKey.has(name) && !inKey.has(`${at + 1}`);
-          return { definition: { name, kind: 'any', ...(nullable && { nullable }) }, schema };
+          return { definition: { name, ...schema.kind() }, schema };
         });
     this.definitions = this.#fields.map(({ definition }) => definition);
     this.names = this.definitions.map(({ name }) => name);

@@ -1,6 +1,6 @@
 /** Checks the values of a named field with a validator such as Zod, Valibot or ArkType. */
 import { isDeepStrictEqual } from 'node:util';
-import { Timestamp } from '@tuplet/proto';
+import { type KindName, Timestamp } from '@tuplet/proto';
 import { errorFor, messageOf, type TupletError } from '../error.ts';
 import { fromStored, isRecord, toStored, type Writable } from './value.ts';
 
@@ -9,6 +9,8 @@ export interface StandardSchema<Input = unknown, Output = Input> {
   readonly '~standard': {
     readonly version: 1;
     readonly validate: (value: unknown) => Result<Output> | Promise<Result<Output>>;
+    /** Only in validators that also implement Standard JSON Schema. */
+    readonly jsonSchema?: { readonly output: (options: never) => Record<string, unknown> };
     readonly types?: { readonly input: Input; readonly output: Output } | undefined;
   };
 }
@@ -21,6 +23,30 @@ interface Issue {
   readonly message: string;
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
+
+/** The parts of a JSON Schema that decide the kind of a field. */
+interface JsonSchema {
+  readonly type?: string | readonly string[];
+  readonly const?: unknown;
+  readonly enum?: readonly unknown[];
+  readonly anyOf?: readonly JsonSchema[];
+}
+
+/** A field's definition without its name. */
+interface FieldKind {
+  readonly kind: KindName;
+  readonly nullable?: boolean;
+  readonly values?: readonly string[];
+}
+
+const jsonKinds: Readonly<Record<string, KindName>> = {
+  boolean: 'bool',
+  integer: 'int',
+  number: 'number',
+  string: 'string',
+  array: 'list',
+  object: 'record',
+};
 
 type Entries = Record<PropertyKey, unknown>;
 
@@ -46,9 +72,23 @@ export class FieldSchema {
     this.#tag = JSON.stringify(tag);
   }
 
-  /** Whether the field can be null, or be left out. */
-  isOptional(): boolean {
-    return this.#validate(undefined).issues === undefined;
+  /** What the server checks. Programs in other languages must define the same. */
+  kind(): FieldKind {
+    const staysEmpty = (result: Result): boolean =>
+      !result.issues && (result.value ?? null) === null;
+    const nullable = [undefined, null].some((value) => staysEmpty(this.#run(value)));
+    return { ...kindOf(this.#jsonSchema()), ...(nullable && { nullable }) };
+  }
+
+  #jsonSchema(): JsonSchema {
+    // Without these options, Zod and ArkType reject a schema with a Date anywhere inside.
+    const libraryOptions = { unrepresentable: 'any', fallback: () => ({}) };
+    const options = { target: 'draft-2020-12', libraryOptions };
+    try {
+      return this.#schema['~standard'].jsonSchema?.output(options as never) ?? {};
+    } catch {
+      return {};
+    }
   }
 
   /** The schema's output for a value of the program. */
@@ -124,6 +164,17 @@ export class FieldSchema {
     const text = `field ${field} of tag ${this.#tag} ${problem}: ${message}`;
     return errorFor('FIELD_MISMATCH', text, { field, cause: { issues, value } });
   }
+}
+
+/** The kind of all values other than null. */
+function kindOf({ type = [], anyOf, const: only, enum: values }: JsonSchema): FieldKind {
+  const [member, ...others] = anyOf?.filter((each) => each.type !== 'null') ?? [];
+  if (member !== undefined && others.length === 0) return kindOf(member);
+  const listed = (only === undefined ? values : [only])?.filter((value) => value !== null);
+  if (listed?.every((value) => typeof value === 'string'))
+    return { kind: 'string', values: listed };
+  const name = String([type].flat().filter((each) => each !== 'null'));
+  return { kind: jsonKinds[name] ?? 'any' };
 }
 
 /** A value as a schema gets it after it was stored. Throws EncodeError. */

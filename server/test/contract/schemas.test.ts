@@ -97,9 +97,31 @@ testWithSpace('defaults, dates and missing values come back as they were', async
   await mismatchOf(t, () => Order({ at }));
 });
 
+testWithSpace('a schema defines the same kinds as other languages do', async (t, space) => {
+  const pairs = [
+    [z.int().min(1), m.int],
+    [z.number(), m.number],
+    [z.email().nullable(), m.nullable(m.string)],
+    [z.boolean().default(false), m.bool],
+    [z.enum(['new', 'paid']).optional(), m.nullable(m.oneOf('new', 'paid'))],
+    [z.array(z.string()), m.listOf(m.string)],
+    [z.object({ at: z.date() }), m.record({})],
+    [z.union([z.string(), z.int()]), m.any],
+    [v.string(), m.any],
+  ] as const;
+  const fieldsOf = (side: 0 | 1) =>
+    Object.fromEntries(pairs.map((pair, at) => [`f${at}`, pair[side]]));
+  const checked = await space.define('order', { fields: fieldsOf(0) });
+  const plain = await space.define('order', { fields: fieldsOf(1) });
+  t.deepEqual(checked.fields, plain.fields);
+});
+
 testWithSpace('an invalid stored value loses no tuple, and can be repaired', async (t, space) => {
-  const Stock = await space.define('stock', { fields: { id: m.int, left: z.int() }, ...byId });
-  await space.writeMany([1, 2].map((id) => ['stock', id, 'many']));
+  const Stock = await space.define('stock', {
+    fields: { id: m.int, left: z.int().min(0) },
+    ...byId,
+  });
+  await space.writeMany([1, 2].map((id) => ['stock', id, -1]));
   const changes: number[] = [];
   const view = await space.view(Stock.where(), { onChange: () => changes.push(1) });
   await space.transact(async (tx) => {
@@ -108,7 +130,7 @@ testWithSpace('an invalid stored value loses no tuple, and can be repaired', asy
   });
   t.like(await space.get(Stock, 1), { left: 4 });
   const taken = await space.take(Stock.where({ id: 2 }));
-  t.like((await mismatchOf(t, () => taken.left)).cause, { value: 'many' });
+  t.like((await mismatchOf(t, () => taken.left)).cause, { value: -1 });
   await mismatchOf(t, () => space.put(taken));
   while (changes.length < 2) await Promise.race([view.done, space.count()]);
   await view.close();

@@ -455,7 +455,7 @@ test('`job` finds a job by its key, in any state and after its end', async (t) =
       await job(),
       name === 'with-history' ? /Z {2}claimed .*\n.*Z {2}completed/ : /\ncompleted .* ago/,
     );
-    failed(t, await tuplet(name, 'job', 'order', '19'), 3, /no job order,\*,19,\.\.\. in space/);
+    failed(t, await tuplet(name, 'job', 'order', '19'), 3, /no job order,\*,19.* in space/);
   }
   failed(t, await tuplet('default', 'job', 'order'), 2, /use `tuplet jobs TAG`/);
 });
@@ -466,11 +466,14 @@ test('`job` takes keys of several fields, keys that jobs share, and tags without
   const space = client.space(name);
   await space.define('stock', { key: ['2.city', 1, '2.shelf'], unique: true });
   await space.define('hook', { key: 1, ordered: true });
+  await space.define('ticket', { fields: { id: m.string, at: m.int }, key: 'id' });
   await space.writeMany([
     ['stock', 'apple', { city: 'bonn', shelf: 1 }],
     ['stock', 'apple', { city: 'bonn', shelf: 2 }],
     ['mail', 'ann', 1],
     ['mail', 'ann', 2],
+    ['mail', '17', 3],
+    ['ticket', '17', 4],
     ...[1, 2, 3, 4, 5, 6].map((at) => ['hook', 'ann', at]),
   ]);
   const job = async (...args: string[]) => {
@@ -482,6 +485,7 @@ test('`job` takes keys of several fields, keys that jobs share, and tags without
   failed(t, await tuplet(name, 'job', 'stock', 'bonn'), 2, /2\.city,1,2\.shelf: pass 3 values/);
   t.deepEqual(await job('mail', 'ann'), [1, 2]);
   t.deepEqual(await job('mail', 'ann,2'), [2]);
+  t.deepEqual([await job('mail', '17'), await job('ticket', '17')], [[3], [4]]);
   t.regex(String(await job('hook', 'ann')), /^1,2,3,4,5,tuplet: more jobs .* hook,ann,\.\.\. /);
 });
 

@@ -8,7 +8,7 @@ import { formatValue } from '../language/format.ts';
 /** A value, and the steps that lead to it: a position in the tuple, and then keys of records. */
 interface KeyPart {
   readonly path: readonly string[];
-  readonly value: Writable;
+  readonly value: TemplateField;
 }
 
 /**
@@ -18,7 +18,7 @@ interface KeyPart {
 export async function keyTemplate(space: Space, tag: Writable, key: Writable): Promise<Pattern> {
   const values: readonly Writable[] = Array.isArray(key) ? key : [key];
   const [definition] = definitionsWith(await space.definitions(), [tag]);
-  if (definition?.key === undefined) return [tag, ...values, t.rest];
+  if (definition?.key === undefined) return [tag, ...values.map((each) => asKind(each)), t.rest];
   const fields = [definition.key].flat();
   if (fields.length > 1 && values.length !== fields.length)
     throw new UsageError(
@@ -27,12 +27,22 @@ export async function keyTemplate(space: Space, tag: Writable, key: Writable): P
   const matchers = matchersFor(
     fields.map((field, at) => ({
       path: String(field).split('.'),
-      value: fields.length === 1 ? key : (values[at] as Writable),
+      value: asKind(
+        fields.length === 1 ? key : (values[at] as Writable),
+        definition.fields?.[Number(field) - 1]?.kind,
+      ),
     })),
   );
   const length = Math.max(...Object.keys(matchers).map(Number)) + 1;
   const byPosition = Array.from({ length }, (_, at) => (at in matchers ? matchers[at] : t.any));
   return [tag, ...(byPosition.slice(1) as TemplateField[]), t.rest];
+}
+
+/** The shell has removed any quotes, so `17` can also be a string. */
+function asKind(value: Writable, kind = 'any'): TemplateField {
+  if (typeof value !== 'number') return value;
+  if (kind === 'string') return String(value);
+  return kind === 'any' ? t.oneOf(value, String(value)) : value;
 }
 
 /** A matcher for each first step of the paths. */
