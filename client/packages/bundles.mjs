@@ -13,6 +13,24 @@ export const root = fileURLToPath(new URL('../..', import.meta.url));
 /** The parts of the SDK that entry points import. */
 const sdkParts = ['@tuplet/client', '@tuplet/client/admin', '@tuplet/client/internal'];
 
+/** Jest can replace these globals by fakes that never fire, or by those of a browser. The network still needs real ones. */
+const realGlobals = {
+  define: {
+    'process.nextTick': 'realNextTick',
+    'process.hrtime': 'realHrtime',
+    'import.meta.url': 'thisFile',
+  },
+  banner: {
+    js: `'use strict';
+      const { setTimeout, clearTimeout, setInterval, clearInterval, setImmediate, clearImmediate } = process.getBuiltinModule('timers');
+      const { TextDecoder, TextEncoder } = process.getBuiltinModule('util');
+      const { performance } = process.getBuiltinModule('perf_hooks');
+      const { Date, queueMicrotask } = globalThis;
+      const { nextTick: realNextTick, hrtime: realHrtime } = process;
+      const thisFile = typeof __filename === 'string' ? __filename : '';`,
+  },
+};
+
 /**
  * The whole SDK. Bundlers and hot reloads evaluate it several times, but a client accepts only the matchers and errors
  * of its own copy. So all copies of one version export the first one.
@@ -32,6 +50,7 @@ export async function bundleSdk(version) {
   return await bundle({
     stdin: { contents: parts.join('\n'), resolveDir: root },
     outfile: 'sdk.js',
+    ...realGlobals,
     footer: {
       // esbuild renames a class that refers to itself, and `console.log` shows that name.
       js: `Object.defineProperty(module.exports['@tuplet/client'].Timestamp, 'name', { value: 'Timestamp' });
@@ -55,8 +74,7 @@ export function bundleEntry(name, file) {
     entryPoints: [file],
     outfile: `${name}.js`,
     external: ['./sdk.js'],
-    define: { 'import.meta.url': 'thisFile' },
-    banner: { js: "const thisFile = typeof __filename === 'string' ? __filename : '';" },
+    ...realGlobals,
     plugins: [builtins, healthProtos, ...fromSdk],
   });
 }

@@ -35,7 +35,11 @@ const twice = (command) => `${command} order && ${command} check`;
 const shop = {
   'package.json': '{ "private": true }',
   'shop.mjs': read('projects/shop.mjs'),
-  'main.mjs': "import { shop } from './shop.mjs';\nshop(process.argv[2], process.argv[3]);",
+  'main.mjs': `import { shop } from './shop.mjs';
+    shop(process.argv[2], process.argv[3]).catch((error) => {
+      console.error(error.message);
+      process.exit(1);
+    });`,
 };
 const guide = read('../../docs/guides/frameworks.md');
 const fromGuide = (file) => new RegExp(`\`\`\`js ${file}\n(.*?)\`\`\``, 's').exec(guide)[1];
@@ -73,7 +77,9 @@ export const quickSetups = {
     'shop.cjs': shop['shop.mjs']
       .replace(/^import (.*) from (.*);/gm, 'const $1 = require($2);')
       .replace('export async function shop', 'exports.shop = async function'),
-    'main.test.js': "test('shop', () => require('./shop.cjs').shop(process.env.STEP), 60_000);",
+    'main.test.js': `const { shop } = require('./shop.cjs');
+      jest.useFakeTimers();
+      test('shop', () => shop(process.env.STEP), 60_000);`,
     run: [install('jest'), 'STEP=order npx jest && STEP=check npx jest'],
   },
   'esbuild and Vite': {

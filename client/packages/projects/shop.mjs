@@ -1,5 +1,6 @@
 /** The program of each project: `order` completes a job in a transaction, and `check` reads its result after a restart. */
 import assert from 'node:assert';
+import { setTimeout } from 'node:timers/promises';
 import { open, t } from 'tuplet';
 
 export async function shop(step, location = './data') {
@@ -7,7 +8,7 @@ export async function shop(step, location = './data') {
   if (step === 'order') {
     const worker = space.worker(['order', t.int], async ([, id], claim) => {
       // This outlasts the session, unless the heartbeat thread runs.
-      await new Promise((resolve) => setTimeout(resolve, 1_000));
+      await setTimeout(1_000);
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_000);
       await claim.complete((tx) => tx.write(['shipment', id, claim.failures]));
     });

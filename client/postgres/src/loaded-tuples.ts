@@ -101,8 +101,16 @@ export class LoadedTuples {
         const [old, key] = [present[at], keys[at] as Writable];
         const filled = old === undefined ? null : filledIn(old, tuple);
         if (filled === null ? !canAdd : Object.keys(filled).length === 0) continue;
-        if (filled === null) tx.put(this.#type(tuple as never) as Named);
-        else this.#update(tx, tuple, filled);
+        // From a list, so that a schema keeps the entries of a JSON column that it does not know.
+        const values = this.#type.fields.map(({ name }) => tuple[name] ?? null);
+        const loaded = this.#type([this.#type.tag, ...values] as never) as Named & Row;
+        if (filled === null) tx.put(loaded);
+        else
+          this.#update(
+            tx,
+            tuple,
+            Object.fromEntries(Object.keys(filled).map((name) => [name, loaded[name]])),
+          );
         changes.push({ key, filled });
       }
       if (changes.length > 0)

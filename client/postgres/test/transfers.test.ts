@@ -16,6 +16,7 @@ import { type ColumnOptions, load, pump, type Transfer, writeBehind } from '@tup
 import parallel, { type ExecutionContext } from 'ava';
 import { Pool } from 'pg';
 import { type RealTimeNode, startRealTimeNode } from 'tuplet/test/example';
+import { z } from 'zod';
 import { Postgres } from './postgres.ts';
 
 // The server runs in this process, and each call of `psql` blocks it. Tests that run at the same time
@@ -620,6 +621,17 @@ test('an added field is loaded from its column, and never erases it', async (t) 
   t.like(await space.getMany(Coded, [1, 2]), [{ price: 1, code: 'c1' }, undefined]);
   await using _ = writeBehind(space, Coded, options);
   await until(t, 'select count(code) from grown', '599');
+});
+
+test('a load keeps the entries of a JSON column that a schema does not know', async (t) => {
+  const space = await newSpace('boxes');
+  postgres.sql(
+    `create table boxes (id int, size jsonb); insert into boxes values (1, '{"a":1,"b":2}')`,
+  );
+  const fields = { id: m.int, size: z.object({ a: z.int() }) };
+  const Box = await space.define('box', { fields, key: 'id', unique: true });
+  await load(space, Box, { database, table: 'boxes' });
+  t.deepEqual(await space.get('box', 1), ['box', 1, { a: 1, b: 2 }]);
 });
 
 test('a load rejects a repeated key, and a value that it would round', async (t) => {

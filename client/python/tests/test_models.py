@@ -15,6 +15,7 @@ import pytest
 from pydantic import (
     AfterValidator,
     AwareDatetime,
+    Base64Bytes,
     BaseModel,
     Field,
     RootModel,
@@ -315,14 +316,37 @@ async def test_a_nested_model_keeps_the_keys_that_it_lacks(space):
     route.streets[0] = route.streets[0].model_copy(update={"name": "Ring"})
     await space.put(route)
     assert await space.get("route", 1) == ("route", 1, [{"name": "Ring", "floor": 3}])
+    Sign = create_model("Sign", street=(Street, ...))
+    await space.define(Sign)
+    await space.write(Sign(street=route.streets[0]))
+    assert await space.read(("sign", dict)) == ("sign", {"name": "Ring"})
 
 
-class Price(BaseModel):
-    cents: Annotated[int, AfterValidator(lambda euros: 100 * euros)]
+class Road(Street):
+    pass
 
 
-async def test_a_validator_that_changes_its_own_result_stores_nothing(space):
-    await space.define(Price)
-    with pytest.raises(tuplet.TupletError, match="change field cents of Price at each read"):
-        await space.write(Price(cents=3))
+@pytest.mark.parametrize(
+    "hint, value",
+    [
+        (Annotated[int, AfterValidator(lambda euros: 100 * euros)], 3),
+        (Base64Bytes, b"YWJjZA=="),
+        (Street | Road, Road(name="Ring")),
+        (float | Decimal, Decimal("0.1")),
+    ],
+)
+async def test_a_value_that_would_come_back_changed_is_not_stored(space, hint, value):
+    Item = create_model("Item", it=(hint, ...))
+    await space.define(Item)
+    with pytest.raises(TupletError, match="field it of Item (would be read back|is invalid)"):
+        await space.write(Item(it=value))
     assert await space.count() == 0
+
+
+async def test_a_decimal_is_not_sorted_as_text(space):
+    Item = create_model("Item", price=(Decimal | None, ...))
+    await space.define(Item)
+    with pytest.raises(TupletError, match="stored as a string"):
+        await space.read_many(where(Item), order_by="price")
+    with pytest.raises(TupletError, match="stored as a string"):
+        await space.max(where(Item), "price")

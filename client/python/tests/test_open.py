@@ -50,6 +50,14 @@ async def test_a_folder_keeps_its_tuples_and_is_free_after_close(folder):
     assert children(folder) == []
 
 
+async def test_a_node_that_was_killed_starts_again(folder):
+    async with tuplet.open("./data") as space:
+        await space.write(("job", 1))
+        os.kill(*children(folder), signal.SIGKILL)
+        assert await space.take(("job", int)) == ("job", 1)
+    assert children(folder) == []
+
+
 async def test_a_url_gives_the_space_default(server):
     space = await tuplet.open(server)
     assert (space.name, await space.count(("never written",))) == ("default", 0)

@@ -9,6 +9,7 @@ import secrets
 import shutil
 import socket
 import subprocess
+import threading
 import time
 from pathlib import Path
 from typing import IO, Any
@@ -18,6 +19,7 @@ from ._contract import TupletError, log
 # `close` waits this long for the node, which then finishes alone.
 _STOP_SECONDS = 10
 _POLL_SECONDS = 0.01
+_RESTART_SECONDS = 1
 _INSTALL = (
     "run `npm ci && npm run packages` in a checkout of Tuplet, and then"
     " `npm install --global ./tuplet.tgz` in its folder build/packages"
@@ -41,6 +43,7 @@ class Folder:
         self._child: subprocess.Popen[bytes] | None = None
         # The child's input and the lock. The kernel also closes them if this process is killed.
         self._files: list[IO[bytes]] = []
+        self._is_released = False
 
     async def open(self) -> int:
         """Waits until a node serves the folder. Returns the number of this program's lock, or 0.
@@ -70,18 +73,41 @@ class Folder:
 
     def release(self) -> None:
         """Lets go of the node and the lock. After a fork, they belong to the parent alone."""
+        self._is_released = True
         while self._files:
             self._files.pop().close()
 
-    async def _start(self, command: str) -> None:
+    def _spawn(self, command: str) -> bytes:
+        """Starts the child, and returns its first line."""
         arguments = [command, "open-process", self.path, json.dumps(self._options)]
         # In a session of its own, Ctrl+C and Ctrl+Z do not reach it.
         child = self._child = subprocess.Popen(
             arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
         )
         assert child.stdin and child.stdout
-        self._files.append(child.stdin)
-        line = await asyncio.to_thread(_first_line, child.stdout)
+        self._files = [*(each for each in self._files if not each.closed), child.stdin]
+        if self._is_released:
+            self.release()
+        with child.stdout:
+            line = child.stdout.readline()
+        if line != b"{}\n":
+            child.stdin.close()
+        return line
+
+    def _supervise(self, command: str) -> None:
+        """Replaces a child that was killed, or cannot open the folder again."""
+        while (child := self._child) and child.stdin:
+            child.wait()
+            child.stdin.close()
+            time.sleep(_RESTART_SECONDS)
+            if self._is_released:
+                return
+            # An empty folder would lack the program's definitions.
+            if Path(self.path, "socket").exists() and self._spawn(command) != b"{}\n":
+                log.warning("cannot open %s again; still trying", self.path)
+
+    async def _start(self, command: str) -> None:
+        line = await asyncio.to_thread(self._spawn, command)
         if not line.startswith(b"{"):
             text = f"{command} has ended without opening {self.path}"
             fix = f"Check its error output. If it is too old, {_INSTALL}."
@@ -92,6 +118,7 @@ class Folder:
             )
             error.definite, error.retryable = True, False
             raise error
+        threading.Thread(target=self._supervise, args=(command,), daemon=True).start()
 
     def _is_served(self) -> bool:
         with socket.socket(socket.AF_UNIX) as probe:
@@ -115,8 +142,3 @@ class Folder:
         draft.rename(path)
         os.fsync(file)  # After a power failure, a missing file would prove nothing.
         return number
-
-
-def _first_line(output: IO[bytes]) -> bytes:
-    with output:
-        return output.readline()

@@ -13,7 +13,17 @@ from typing_extensions import NamedTuple
 from ._awaiting import must_await
 from ._contract import TupletError, log, names, number
 from ._kinds import definitions_of
-from ._named import T, as_key, as_update, declared_tag, defined, is_type, normalized, path_of
+from ._named import (
+    T,
+    as_key,
+    as_update,
+    compared_path,
+    declared_tag,
+    defined,
+    is_type,
+    normalized,
+    path_of,
+)
 from ._scopes import check_not_own_job
 from ._space_calls import SpaceCalls
 from ._values import (
@@ -108,7 +118,7 @@ class Queries(ABC):
         self, kind: str, template: Template, field: Field, states: Iterable[str]
     ) -> Any:
         request = {"template": template_of(template), "states": states_of(states)}
-        request.update(kind=number("AggregateKind", kind), field=path_of(template, field))
+        request.update(kind=number("AggregateKind", kind), field=compared_path(template, field))
         answer = await self._call("Aggregate", **request)
         return plain(answer.value) if answer.HasField("value") else None
 

@@ -10,7 +10,7 @@ from datetime import date, datetime
 from decimal import Decimal
 from enum import Enum
 from functools import cache
-from typing import Annotated, Any
+from typing import Annotated, Any, get_args
 from uuid import UUID
 
 from ._contract import TupletError
@@ -39,8 +39,8 @@ def hints_of(cls: Any) -> dict[str, Any]:
     return {name: field.annotation for name, field in cls.model_fields.items()}
 
 
-def dumped(value: Any) -> Any:
-    """A copy of a value in its stored form.
+def dumped(value: Any, owner: type | None = None) -> Any:
+    """A copy of a value in its stored form, with the unknown keys that were read from an `owner`.
 
     `model_dump` would apply serializers and leave out excluded fields, contrary to the definition.
     """
@@ -49,13 +49,14 @@ def dumped(value: Any) -> Any:
     if isinstance(value, _SCALARS):
         return value
     if isinstance(value, (list, tuple)):
-        return [dumped(each) for each in value]
+        return [dumped(each, owner) for each in value]
     if isinstance(value, dict):
-        return {dumped(key): dumped(each) for key, each in value.items()}
+        return {dumped(key): dumped(each, owner) for key, each in value.items()}
     if is_model(type(value)):
         names = type(value).model_fields
         fields = {name: each for name, each in vars(value).items() if name in names}
-        return dumped({**vars(value).get(_UNKNOWN, {}), **fields, **(value.model_extra or {})})
+        unknown = vars(value).get(_UNKNOWN, {}).get(owner, {})
+        return dumped({**unknown, **fields, **(value.model_extra or {})}, owner)
     return str(value) if isinstance(value, STORED_AS_STRING) else value
 
 
@@ -65,34 +66,59 @@ def validated(cls: Any, values: dict[str, Any]) -> Any:
         model = cls.model_validate(values, **_AS_STORED)
     except Exception as error:
         raise _mismatch(cls, error) from None
-    _keep_unknown(model, values)
+    _keep_unknown(model, values, cls)
     return model
 
 
-def _keep_unknown(value: Any, stored: Any) -> None:
+def _keep_unknown(value: Any, stored: Any, owner: type) -> None:
     """Lets each nested model carry the stored keys that it lacks. A newer program may have added them."""
-    if isinstance(value, (list, tuple)) and isinstance(stored, list) and len(value) == len(stored):
-        for pair in zip(value, stored):
-            _keep_unknown(*pair)
+    if isinstance(value, (list, tuple)) and isinstance(stored, list):
+        for each, source in zip(value, stored):
+            _keep_unknown(each, source, owner)
     elif isinstance(stored, dict) and (isinstance(value, dict) or is_model(type(value))):
         known = dict(value)
         for key in known.keys() & stored.keys():
-            _keep_unknown(known[key], stored[key])
+            _keep_unknown(known[key], stored[key], owner)
         unknown = {key: each for key, each in stored.items() if key not in known}
         if unknown and not isinstance(value, dict):
-            vars(value)[_UNKNOWN] = unknown  # `model_copy` keeps it, and `==` ignores it.
+            vars(value)[_UNKNOWN] = {owner: unknown}  # `model_copy` keeps it, and `==` ignores it.
 
 
 def stored_model(model: Any) -> dict[str, Any]:
-    """The values to write. It validates again, because a model can change, or skip its validation."""
-    values: dict[str, Any] = dumped(validated(type(model), dumped(model)))
-    _check_storable(type(model), values)
-    # Each read validates them again.
-    for name, again in dumped(validated(type(model), dumped(values))).items():
-        if repr(again) != repr(values.get(name)):
-            text = f"the validators would change {_describe(type(model), (name,))} at each read"
-            raise TupletError("FIELD_MISMATCH", text, "Move the transformation out of the model.")
+    """The values to write. Raises FIELD_MISMATCH unless a read would return an equal model."""
+    cls = type(model)
+    values: dict[str, Any] = dumped(model, cls)
+    # A model can change, or skip its validation. A validator can change its argument.
+    again = validated(cls, dumped(values))
+    _check_storable(cls, values)
+    for name in cls.model_fields:
+        if name not in values or not _is_same(getattr(model, name), getattr(again, name)):
+            text = f"{_describe(cls, (name,))} would be read back as another value or class"
+            fix = "Move transformations out of the model, and give each union a discriminator."
+            raise TupletError("FIELD_MISMATCH", text, fix)
     return values
+
+
+def _is_same(given: Any, again: Any) -> bool:
+    if is_model(type(given)):
+        return type(given) is type(again) and _is_same(dict(given), dict(again))
+    if type(given) in STORED_AS_STRING and type(given) is not type(again):
+        return False
+    if isinstance(given, (list, tuple)) and isinstance(again, (list, tuple)):
+        return len(given) == len(again) and all(map(_is_same, given, again))
+    if isinstance(given, dict) and isinstance(again, dict):
+        return _is_same(list(given.items()), list(again.items()))
+    # NaN is not equal to itself.
+    return bool(dumped(given) == dumped(again) or (given != given and again != again))
+
+
+def is_decimal(cls: Any, name: str) -> bool:
+    """Whether a field of a class can be a Decimal."""
+
+    def has_decimal(hint: Any) -> bool:
+        return hint is Decimal or any(map(has_decimal, get_args(hint)))
+
+    return is_model(cls) and name in cls.model_fields and has_decimal(hints_of(cls)[name])
 
 
 def stored_field(cls: Any, name: str, value: Any) -> Any:

@@ -14,7 +14,7 @@ from typing_extensions import TypeVar
 
 from ._contract import TupletError
 from ._kinds import check_condition
-from ._models import dumped, is_model, stored_field, stored_model, validated
+from ._models import dumped, is_decimal, is_model, stored_field, stored_model, validated
 
 T = TypeVar("T", default=Any)
 """The class of a tuple. Any for a plain one."""
@@ -95,6 +95,14 @@ def path_of(template: object, field: int | str) -> str:
         text = f"the name {first} needs a template with named fields"
         raise TupletError("FIELD_MISMATCH", text, "Use tuplet.where, or pass a position.")
     return f"{position_of(template.type, normalized(first))}{dot}{inner}"
+
+
+def compared_path(template: object, field: int | str) -> str:
+    """Like `path_of`, for a field that the server sorts or adds up."""
+    if is_decimal(type_of(template), str(field)):
+        text = f"the server cannot sort or add up {field}, because a Decimal is stored as a string"
+        raise TupletError("FIELD_MISMATCH", text, "Use an int, such as cents.")
+    return path_of(template, field)
 
 
 def normalized(field: int | str) -> str:

@@ -14,8 +14,8 @@ from ._named import (
     as_fields,
     as_found,
     class_of,
+    compared_path,
     is_type,
-    path_of,
     tag_of,
 )
 
@@ -230,7 +230,9 @@ def order_of(template: object, field: Field | None, descending: bool) -> dict[st
     """Encodes the order of a read or take. None: the oldest tuple comes first."""
     if field is None and descending:
         raise ValueError("descending needs order_by")
-    return None if field is None else {"field": path_of(template, field), "descending": descending}
+    if field is None:
+        return None
+    return {"field": compared_path(template, field), "descending": descending}
 
 
 def search_of(

@@ -6,8 +6,8 @@ import { isDate } from 'node:util/types';
 import { decodeValue, limits, Timestamp } from '@tuplet/proto';
 import { checked, valueBytes } from '../calls/request-fields.ts';
 import { errorFor } from '../error.ts';
-import { Naming, namingOf } from '../tuples/naming.ts';
-import { fromStored, isRecord, type Value } from '../tuples/value.ts';
+import { namingOf, restoredNaming } from '../tuples/naming.ts';
+import { dateOf, fromStored, isRecord, type Value } from '../tuples/value.ts';
 
 const date = 'tuplet/date';
 const bigint = 'tuplet/bigint';
@@ -35,16 +35,13 @@ export function restored(value: Value | undefined): unknown {
   if (Array.isArray(value)) return value.map(restored);
   if (!isRecord(value)) return value;
   const { [date]: time, [bigint]: integer, [tuple]: list, [names]: fieldNames } = value;
-  if (time instanceof Timestamp) return time.toDate();
+  if (time instanceof Timestamp) return dateOf(time);
   if (value[buffer] instanceof Uint8Array) return Buffer.from(value[buffer]);
   if (typeof integer === 'bigint' || Number.isInteger(integer)) return BigInt(integer as number);
   if (!Array.isArray(list) || !Array.isArray(fieldNames))
     return mapValues(value, (each) => restored(each as Value));
   const values = restored(list) as Value[];
-  const fields = fieldNames.map(
-    (name) => ({ name: String(name), kind: 'any', nullable: true }) as const,
-  );
-  return new Naming(values[0] ?? null, fields).convert(values);
+  return restoredNaming(values[0] ?? null, fieldNames.map(String)).convert(values);
 }
 
 /** Wraps the values whose type would be lost. The encoder rejects those that cannot be stored at all. */
@@ -58,7 +55,7 @@ function wrapped(value: unknown, depth: number): unknown {
   const inner = (each: unknown): unknown => wrapped(each, depth + 1);
   const naming = namingOf(value);
   if (naming !== undefined)
-    return { [tuple]: naming.toList(value).map(inner), [names]: naming.names };
+    return { [tuple]: naming.toStepResult(value).map(inner), [names]: naming.names };
   if (Array.isArray(value)) return value.map(inner);
   if (!isRecord(value)) return value;
   if ([date, bigint, buffer, tuple].some((key) => key in value))

@@ -23,7 +23,9 @@ interface NamedField {
 
 /** Maps each `TupleType` and each of its tuples to their Naming. */
 const namings = newMark<Naming>();
-const mismatches = newMark<TupletError>();
+const mismatches = newMark<{ readonly error: TupletError; readonly stored: readonly Value[] }>();
+/** The last type with schemas for each tag and its names. */
+const checkedNamings = new Map<string, Naming>();
 
 /**
  * The property with the fields that a newer program has added (semantics 7.17). A spread copies it, so an older program
@@ -43,7 +45,13 @@ export function namingOf(target: unknown): Naming | undefined {
 
 /** Why a tuple did not fit the schemas of its fields when it was read. Undefined if it did. */
 export function mismatchOf(tuple: unknown): TupletError | undefined {
-  return mismatches.get(tuple);
+  return mismatches.get(tuple)?.error;
+}
+
+/** The Naming for a tuple that a step has stored with its names. It has the schemas that this program has defined. */
+export function restoredNaming(tag: Value, names: readonly string[]): Naming {
+  const fields = names.map((name) => ({ name, kind: 'any', nullable: true }) as const);
+  return checkedNamings.get(`${tag} ${names}`) ?? new Naming(tag, fields);
 }
 
 /** The first field of a tuple, or the tag of one with named fields. */
@@ -86,6 +94,8 @@ export class Naming implements Converter, Names {
       guarded(where, () => this.#where(given.length === 0 ? {} : this.#only(given)));
     const is = (tuple: unknown): boolean => tuple !== create && namingOf(tuple)?.tag === this.tag;
     namings.set(create, this);
+    if (this.#fields.some(({ schema }) => schema))
+      checkedNamings.set(`${this.tag} ${this.names}`, this);
     Object.defineProperty(create, 'name', { value: String(this.tag) });
     return Object.assign(create, { where, is, tag: this.tag, fields: this.definitions }) as never;
   }
@@ -95,7 +105,7 @@ export class Naming implements Converter, Names {
     const tuple: Fields = {};
     for (const [at, { definition, convert, schema }] of this.#fields.entries()) {
       const value = values[at + 1] ?? null;
-      if (schema !== undefined) readField(tuple, definition.name, schema, value);
+      if (schema !== undefined) readField(tuple, definition.name, () => schema.read(value), values);
       else tuple[definition.name] = convert && value !== null ? convert(value) : value;
     }
     const arity = this.names.length + 1;
@@ -108,6 +118,17 @@ export class Naming implements Converter, Names {
   toList(tuple: unknown): readonly Writable[] {
     const values = this.#valuesOf(tuple).map((value, at) => this.toStoredField(at + 1, value));
     return [this.tag, ...values, ...(this.#newerFieldsOf(tuple)?.values ?? [])];
+  }
+
+  /** Like `toList`, but a tuple that did not fit stays as it was stored. A step may have taken it. */
+  toStepResult(tuple: unknown): readonly Writable[] {
+    try {
+      return this.toList(tuple);
+    } catch (error) {
+      const { stored } = mismatches.get(tuple) ?? {};
+      if (stored === undefined) throw error;
+      return stored;
+    }
   }
 
   /** What to store for a value of the field at a position, from 1. The server checks only its kind. */
@@ -205,12 +226,17 @@ export class Naming implements Converter, Names {
  * If the stored value does not fit, the field throws when the program uses it. Rejecting the call would lose a taken tuple,
  * and hide the other results.
  */
-function readField(tuple: Fields, name: string, schema: FieldSchema, stored: Value): void {
+function readField(
+  tuple: Fields,
+  name: string,
+  read: () => unknown,
+  stored: readonly Value[],
+): void {
   try {
-    tuple[name] = schema.read(stored);
+    tuple[name] = read();
   } catch (cause) {
     const error = TupletError.from(cause);
-    if (mismatchOf(tuple) === undefined) mismatches.set(tuple, error);
+    if (mismatchOf(tuple) === undefined) mismatches.set(tuple, { error, stored });
     const get = (): never => {
       throw thrown(error, get);
     };

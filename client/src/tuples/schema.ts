@@ -2,7 +2,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type KindName, Timestamp } from '@tuplet/proto';
 import { errorFor, messageOf, type TupletError } from '../error.ts';
-import { fromStored, isRecord, toStored, type Writable } from './value.ts';
+import { hideUnknown, passUnknown, restoreUnknown } from './unknown-entries.ts';
+import { dateOf, fromStored, isRecord, toStored, type Writable } from './value.ts';
 
 /** The part of version 1 of https://standardschema.dev that the SDK uses. */
 export interface StandardSchema<Input = unknown, Output = Input> {
@@ -48,14 +49,6 @@ const jsonKinds: Readonly<Record<string, KindName>> = {
   object: 'record',
 };
 
-type Entries = Record<PropertyKey, unknown>;
-
-/**
- * The property of a record with the stored entries that its schema has removed. A newer program may have added them. A
- * spread copies it, so an older program passes them on.
- */
-const unknownEntries: unique symbol = Symbol('unknown entries');
-
 export function isSchema(value: unknown): value is StandardSchema {
   return typeof (value as Partial<StandardSchema>)?.['~standard']?.validate === 'function';
 }
@@ -65,18 +58,18 @@ export class FieldSchema {
   readonly #schema: StandardSchema;
   readonly #name: string;
   readonly #tag: string;
+  readonly #owner: string;
 
   constructor(schema: StandardSchema, name: string, tag: unknown) {
     this.#schema = schema;
     this.#name = name;
     this.#tag = JSON.stringify(tag);
+    this.#owner = `${this.#tag} ${name}`;
   }
 
   /** What the server checks. Programs in other languages must define the same. */
   kind(): FieldKind {
-    const staysEmpty = (result: Result): boolean =>
-      !result.issues && (result.value ?? null) === null;
-    const nullable = [undefined, null].some((value) => staysEmpty(this.#run(value)));
+    const nullable = [undefined, null].some((value) => isEmpty(this.#run(value)));
     return { ...kindOf(this.#jsonSchema()), ...(nullable && { nullable }) };
   }
 
@@ -93,15 +86,13 @@ export class FieldSchema {
 
   /** The schema's output for a value of the program. */
   parse(given: unknown): unknown {
-    return withEntries(given, this.#stableOutput(given), (record) => ({
-      ...(unknownEntries in record && { [unknownEntries]: record[unknownEntries] }),
-    }));
+    return passUnknown(given, this.#stableOutput(given));
   }
 
   /** What to store for a value of the program. */
   write(given: unknown): Writable {
     const output = this.#stableOutput(given) ?? null;
-    const whole = withEntries(given, output, (record) => record[unknownEntries] as Entries);
+    const whole = restoreUnknown(given, output, this.#owner);
     // A schema that migrates an entry also removes it. That entry would overwrite its successor at the next read.
     const again = this.#validate(readBack(whole));
     const isSame = !again.issues && isDeepStrictEqual(readBack(again.value), readBack(output));
@@ -112,10 +103,7 @@ export class FieldSchema {
   read(stored: unknown): unknown {
     const input = withDates(stored);
     const output = this.#output(input, 'has a stored value that no longer fits its schema');
-    return withEntries(input, output, (record, known) => {
-      const removed = Object.entries(record).filter(([key]) => !Object.hasOwn(known, key));
-      return removed.length > 0 ? { [unknownEntries]: Object.fromEntries(removed) } : undefined;
-    });
+    return hideUnknown(input, output, this.#owner);
   }
 
   /** Each read runs the schema again. So it must accept its own output, and must not change it a second time. */
@@ -135,12 +123,13 @@ export class FieldSchema {
     return result.value;
   }
 
-  /** A tuple stores a missing value as null, so the schema can accept either. */
+  /** A tuple stores a missing value as null, so each stands for the other. But no schema must coerce one into 0. */
   #validate(value: unknown): Result {
     const result = this.#run(value);
-    if (result.issues === undefined || (value !== null && value !== undefined)) return result;
+    if ((value ?? null) !== null || isEmpty(result)) return result;
     const other = this.#run(value === null ? undefined : null);
-    return other.issues === undefined ? other : result;
+    const isBetter = value === null ? !other.issues : result.issues && isEmpty(other);
+    return isBetter ? other : result;
   }
 
   #run(value: unknown): Result {
@@ -166,6 +155,10 @@ export class FieldSchema {
   }
 }
 
+function isEmpty(result: Result): boolean {
+  return result.issues === undefined && (result.value ?? null) === null;
+}
+
 /** The kind of all values other than null. */
 function kindOf({ type = [], anyOf, const: only, enum: values }: JsonSchema): FieldKind {
   const [member, ...others] = anyOf?.filter((each) => each.type !== 'null') ?? [];
@@ -184,24 +177,8 @@ function readBack(value: unknown): unknown {
 
 /** Validators know only Date. */
 function withDates(value: unknown): unknown {
-  if (value instanceof Timestamp) return value.toDate();
+  if (value instanceof Timestamp) return dateOf(value);
   if (Array.isArray(value)) return value.map(withDates);
   if (!isRecord(value)) return value;
   return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, withDates(each)]));
-}
-
-/** Copies a schema's output. Each of its records gets the entries that `added` finds in the same record of the input. */
-function withEntries(
-  input: unknown,
-  output: unknown,
-  added: (input: Entries, output: Entries) => Entries | undefined,
-): unknown {
-  if (Array.isArray(input) && Array.isArray(output) && input.length === output.length)
-    return output.map((each, at) => withEntries(input[at], each, added));
-  if (!isRecord(input) || !isRecord(output)) return output;
-  const entries = Object.entries(output).map(([key, each]) => [
-    key,
-    withEntries(input[key], each, added),
-  ]);
-  return { ...added(input, output), ...Object.fromEntries(entries) };
 }

@@ -49,6 +49,15 @@ export function float(value: number): Float {
   return new Float(value);
 }
 
+const exactTimes = new WeakMap<Date, Timestamp>();
+
+/** A Date that is stored as this timestamp again, unless the program changes it. Otherwise it would lose its microseconds. */
+export function dateOf(timestamp: Timestamp): Date {
+  const date = timestamp.toDate();
+  exactTimes.set(date, timestamp);
+  return date;
+}
+
 function reject(message: string): never {
   throw new EncodeError({ reason: 'VALUE_INVALID', field: '', message });
 }
@@ -62,7 +71,8 @@ export function toStored(value: Writable, depth = 0): StoredValue {
   if (isDate(value)) {
     const ms = value.getTime();
     if (Number.isNaN(ms)) reject('cannot store an invalid Date');
-    return Timestamp.fromMilliseconds(ms);
+    const exact = exactTimes.get(value);
+    return exact?.toDate().getTime() === ms ? exact : Timestamp.fromMilliseconds(ms);
   }
   // Without this limit, an object that contains itself would cause an endless loop.
   if (depth >= limits.valueDepthMax) {

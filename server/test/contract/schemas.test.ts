@@ -1,5 +1,5 @@
 /** Named fields with a Standard Schema. */
-import { t as m, metaOf, type Space, TupletError } from '@tuplet/client';
+import { t as m, metaOf, type Space, Timestamp, TupletError } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import * as v from 'valibot';
 import { z } from 'zod';
@@ -144,6 +144,48 @@ testWithSpace('an entry that a schema has migrated does not undo a change', asyn
   const order = await space.read(Order.where());
   await space.put(Order({ ...order, address: { ...order.address, zip: '10115' } }));
   t.like(await space.get(Order, 1), { address: { zip: '10115' } });
+});
+
+testWithSpace('a missing value is not coerced into one', async (t, space) => {
+  const Pay = await space.define('pay', { fields: { id: m.int, cents: z.coerce.number() } });
+  await mismatchOf(t, () => Pay({ id: 1 } as never));
+  const fields = { due: z.coerce.date().optional(), note: z.coerce.string().optional() };
+  const Order = await space.define('order', { fields });
+  await space.write(Order({} as never));
+  t.deepEqual({ ...(await space.read(Order.where())) }, { due: undefined, note: undefined });
+});
+
+testWithSpace('unknown entries stay with their tag and their element', async (t, space) => {
+  const lines = z
+    .array(z.object({ sku: z.string().trim(), n: z.int() }))
+    .transform((all) => all.toSorted((one, other) => one.n - other.n));
+  const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
+  const Mail = await space.define('mail', { fields: { lines } });
+  const [a, b] = [1, 2].map((n) => ({ sku: `s${n}`, n, cost: 10 * n }));
+  await space.put(['cart', 1, [{ ...a }, { ...b }]]);
+  const cart = await space.read(Cart.where());
+  await space.write(Mail({ lines: cart.lines.slice(1) }));
+  t.deepEqual(await space.read(['mail', m.any]), ['mail', [{ sku: 's2', n: 2 }]]);
+  Object.assign(cart.lines[0] ?? {}, { n: 5 });
+  await space.put(cart);
+  t.deepEqual(await space.get('cart', 1), ['cart', 1, [b, { ...a, n: 5 }]]);
+});
+
+testWithSpace('a tuple is the same after a step, also if it does not fit', async (t, space) => {
+  const box = z.object({ at: z.coerce.date(), size: z.int() });
+  const fields = { id: m.int, box, note: z.string().optional() };
+  const Order = await space.define('order', { fields, ...byId });
+  const stored = ['order', 1, { at: new Timestamp(5, 1_000), size: 1, colour: 'red' }, null];
+  await space.writeMany([stored, ['order', 2, {}], ['job']]);
+  const claim = await space.claim(['job']);
+  const order = await claim.step('read', () => space.read(Order.where({ id: 1 })));
+  t.is(order.note, undefined);
+  await space.put(Order({ ...order }));
+  t.deepEqual(await space.get('order', 1), stored);
+  const invalid = await claim.step('take', () => space.take(Order.where({ id: 2 })));
+  t.is(invalid.id, 2);
+  await mismatchOf(t, () => invalid.box);
+  await claim.complete();
 });
 
 const unusable = {

@@ -1,16 +1,11 @@
 /** What happens to a claim while its worker's event loop is blocked, hangs or is paused. */
-import { type ChildProcess, execFile, spawn } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
 import { t as m, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { freePorts } from '../cluster/free-ports.ts';
 import { Heard } from '../cluster/heard.ts';
 import { connect } from '../patient-client.ts';
-import { repositoryRoot } from '../repository.ts';
 import { ServerProcess } from './server-process.ts';
 
 /** On a busy machine, the thread that renews claims needs several seconds to start. */
@@ -19,7 +14,6 @@ const leaseMs = 20_000;
 const shortLeaseMs = 3_000;
 /** How long other workers block their event loop. Their claim must be renewed several times. */
 const blockMs = 1.5 * leaseMs;
-const run = promisify(execFile);
 const script = fileURLToPath(new URL('./blocked-worker.js', import.meta.url));
 
 interface Scene {
@@ -97,41 +91,3 @@ test('a worker that is paused for three leases loses its claim, and its result i
   t.is(heard.text, 'claimed\nCLAIM_LOST\n');
   t.is(await space.count(['done', 1]), 0);
 });
-
-test('the packed SDK keeps claims too, also in a CommonJS program [5.4]', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'tuplet-'));
-  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
-  const modules = join(folder, 'node_modules');
-  for (const name of ['proto', 'client']) {
-    const installed = join(modules, '@tuplet', name);
-    mkdirSync(installed, { recursive: true });
-    const pack = ['pack', '-w', `@tuplet/${name}`, '--pack-destination', folder, '--json'];
-    const { stdout: packed } = await run('npm', pack, { cwd: repositoryRoot });
-    const [, file = ''] = /"filename": "(.+)"/.exec(packed) ?? [];
-    await run('tar', ['xzf', join(folder, file), '-C', installed, '--strip-components=1']);
-  }
-  for (const scope of ['@grpc', '@opentelemetry'])
-    symlinkSync(join(repositoryRoot, 'node_modules', scope), join(modules, scope));
-  const program = join(folder, 'worker.cjs');
-  writeFileSync(program, commonJsWorker);
-  const { heard } = await start(t, program);
-  await heard.until(/\n.+\n/);
-  t.is(heard.text, 'claimed\ncompleted\n');
-});
-
-const commonJsWorker = `
-const { once } = require('node:events');
-const { connect } = require('@tuplet/client');
-const [url, leaseMs, blockMs] = process.argv.slice(2);
-(async () => {
-  const client = await connect(url, { sessionLeaseMs: Number(leaseMs) });
-  const thread = once(process, 'worker');
-  const claim = await client.space('default').claim(['job', 1]);
-  const [started] = await thread;
-  await once(started, 'online');
-  console.log('claimed');
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, Number(blockMs));
-  console.log(await claim.complete().then(() => 'completed', (error) => error.reason));
-  await client.close();
-})();
-`;

@@ -46,14 +46,14 @@ export async function loadUnits(file: string, names: readonly string[]): Promise
 
 /** A client only accepts the matchers of its own SDK, and the file may have another version than this command. */
 async function sdkOf(require: NodeJS.Require): Promise<typeof sdk> {
-  const isInstalled = (name: string): boolean => {
+  const installed = ['tuplet', '@tuplet/client'].flatMap((name) => {
     try {
-      return Boolean(require.resolve(name));
+      return require.resolve(name);
     } catch {
-      return false;
+      return [];
     }
-  };
-  const name = ['@tuplet/client', 'tuplet'].find(isInstalled);
+  });
+  const path = installed.find((each) => each in require.cache) ?? installed.at(-1);
   // Without an SDK in its project, the file uses no matchers.
-  return name === undefined ? await import('@tuplet/client') : require(name);
+  return path === undefined ? await import('@tuplet/client') : require(path);
 }
