@@ -36,21 +36,22 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/edge/api': 'The gRPC server for clients.',
   'server/src/edge/api/limits': 'Protects a node from its clients.',
   'server/src/edge/access': 'Who a client is, and what it can do.',
-  'server/src/node/router':
+  'server/src/node/calls/router':
     "Sends each client's call to the partitions that it needs, and combines their answers.",
-  'server/src/node/router/kinds': 'One state machine for each kind of call.',
-  'server/src/node/router/transactions':
+  'server/src/node/calls/router/kinds': 'One state machine for each kind of call.',
+  'server/src/node/calls/router/transactions':
     'Divides commits and the reads of transactions among partitions.',
-  'server/src/node/router/procedures':
+  'server/src/node/calls/router/procedures':
     'Calls that consist of several others: schedules and named readers.',
-  'server/src/node/notify': 'Sends events to clients, and reads them from the best replica.',
-  'server/src/node/peers': 'Brings the messages of replicas, calls and leaders to the right node.',
-  'server/src/node/peers/requests':
+  'server/src/node/calls/notify': 'Sends events to clients, and reads them from the best replica.',
+  'server/src/node/network':
+    'Brings the messages of replicas, calls and leaders to the right node.',
+  'server/src/node/network/requests':
     'What nodes ask each other: changes of the cluster map, snapshots of all partitions, their status.',
-  'server/src/node/links': 'Carries bytes between nodes.',
-  'server/src/node/groups':
+  'server/src/node/network/connections': 'Carries bytes between nodes.',
+  'server/src/node/replicas/raft-groups':
     'Connects a Raft replica with its state: a partition or the cluster map.',
-  'server/src/node/host': 'Runs all groups of a node, in turns.',
+  'server/src/node/replicas': 'Runs all groups of a node, in turns.',
   'server/src/core/partition-leader':
     'What only the leader of a partition decides: which waiting call gets a tuple, and what is logged.',
   'server/src/core/partition-leader/context':
@@ -87,23 +88,24 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition/splits':
     'Divides the state of a partition, and forwards to its children.',
   'server/src/core/partition/snapshot': "Encodes and loads a partition's state.",
-  'server/src/node/snapshots': 'When snapshots are written, sent and installed.',
-  'server/src/node/capacity': 'Quotas, and what happens when the disk or the memory is full.',
-  'server/src/node/files':
+  'server/src/node/replicas/snapshots': 'When snapshots are written, sent and installed.',
+  'server/src/node/replicas/capacity':
+    'Quotas, and what happens when the disk or the memory is full.',
+  'server/src/node/replicas/spill':
     'Moves large tuples and finished jobs to files, and erases deleted data.',
-  'server/src/node/files/repair': 'Finds damaged files, and repairs them from other replicas.',
-  'server/src/node/recovery': 'How the groups of a node start.',
+  'server/src/node/replicas/repair': 'Finds damaged files, and repairs them from other replicas.',
+  'server/src/node/replicas/recovery': 'How the groups of a node start.',
   'server/src/core/cluster':
     'The cluster map (spaces, nodes, places of replicas), and the plans made from it.',
   'server/src/node/placement': 'Adds, moves and removes replicas as the cluster map demands.',
   'server/src/edge/api/admin': 'Calls for administrators.',
   'server/src/lifecycle':
     'Starts one server process: bootstraps or joins a cluster, connects its parts, and writes its log lines.',
-  'server/src/node/workers': 'Claims jobs for workers, and keeps their sessions.',
-  'server/src/node/schedules': 'Runs schedules.',
+  'server/src/node/calls/workers': 'Claims jobs for workers, and keeps their sessions.',
+  'server/src/node/calls/schedules': 'Runs schedules.',
   'server/src/node/job-history': 'Searches the history of finished jobs.',
   'server/src/node/system': 'The real clock, randomness, disk and network.',
-  'server/src/node/tls': 'Certificates.',
+  'server/src/node/network/tls': 'Certificates.',
   'server/src/edge/monitoring': 'Alarms, metrics, and the HTTP port for operators.',
   'server/src/schema': 'The messages between nodes and on disk.',
   'server/src/base': 'Limits, ids, assertions, and the interfaces to clock, randomness and disk.',

@@ -12,8 +12,8 @@ import type {
   Term,
   TupleId,
 } from '../src/base/ids.ts';
-import type { PartitionHost } from '../src/node/host/partition-host.ts';
-import type { RouterPort } from '../src/node/host/routers.ts';
+import type { PartitionHost } from '../src/node/replicas/partition-host.ts';
+import type { RouterPort } from '../src/node/replicas/turn-loop/attached-routers.ts';
 import type { Change, FromLeader } from '../src/schema/gen/coordination.ts';
 
 /** The space `default`, which the normal workload does not use. */

@@ -16,10 +16,10 @@ import type {
   SpaceId,
   Term,
 } from '../src/base/ids.ts';
-import type { HostOptions } from '../src/node/host/host-options.ts';
-import { PartitionHost } from '../src/node/host/partition-host.ts';
-import type { RouterPort } from '../src/node/host/routers.ts';
-import { DroppedSpaces } from '../src/node/router/dropped-spaces.ts';
+import { DroppedSpaces } from '../src/node/calls/router/dropped-spaces.ts';
+import type { HostOptions } from '../src/node/replicas/context/host-options.ts';
+import { PartitionHost } from '../src/node/replicas/partition-host.ts';
+import type { RouterPort } from '../src/node/replicas/turn-loop/attached-routers.ts';
 import type { Change, FromLeader, MapOutcome, ToLeader } from '../src/schema/gen/coordination.ts';
 import type { NewTuple, SessionOperation } from '../src/schema/gen/log.ts';
 import type { SpaceSettings } from '../src/schema/gen/map.ts';

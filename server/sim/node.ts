@@ -6,7 +6,7 @@
 import { assert, present } from '../src/base/assert.ts';
 import type { PartitionId } from '../src/base/ids.ts';
 import type { PartitionState } from '../src/core/partition/partition-state.ts';
-import { PartitionHost } from '../src/node/host/partition-host.ts';
+import { PartitionHost } from '../src/node/replicas/partition-host.ts';
 import type { Prng } from '../test/prng.ts';
 import { type BusOptions, type BusWatch, busFor } from './bus.ts';
 import type { SimDisk } from './disk.ts';

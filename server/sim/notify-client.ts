@@ -1,7 +1,7 @@
 /** A client that follows a space (semantics §8), over a simulated connection. */
 import { encodeTemplate } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { decodeCursor } from '../src/node/notify/cursor.ts';
+import { decodeCursor } from '../src/node/calls/notify/cursor.ts';
 import type { Prng } from '../test/prng.ts';
 import type { EventJson, EventKindJson, FoundJson, Stop } from './check/history.ts';
 import type { Recorder } from './check/recorder.ts';

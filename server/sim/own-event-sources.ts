@@ -1,7 +1,10 @@
 import type { Clock } from '../src/base/environment.ts';
-import { ClusterEventReader, type EventsSources } from '../src/node/notify/cluster-event-reader.ts';
-import type { EventSources } from '../src/node/notify/event-sources.ts';
-import type { EventHost } from '../src/node/peers/requests/handlers.ts';
+import {
+  ClusterEventReader,
+  type EventsSources,
+} from '../src/node/network/event-sources/cluster-event-reader.ts';
+import type { EventSources } from '../src/node/network/event-sources/event-sources.ts';
+import type { EventHost } from '../src/node/network/requests/handlers.ts';
 
 /**
  * The event logs of a host that has or gets a replica of each partition. `readRevision` asks the leaders.

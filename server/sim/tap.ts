@@ -15,7 +15,7 @@ import { matchesIn } from '../src/core/partition/jobs/history/block-search.ts';
 import type { SpaceHistory } from '../src/core/partition/jobs/history/space-history.ts';
 import type { PartitionState } from '../src/core/partition/partition-state.ts';
 import { readEvents } from '../src/core/partition/test/testing-events.ts';
-import type { PartitionHost } from '../src/node/host/partition-host.ts';
+import type { PartitionHost } from '../src/node/replicas/partition-host.ts';
 import type { EventPlace, FinishedJob, StoredTuple } from '../src/schema/gen/results.ts';
 import type { EventJson, EventKindJson, Homes, Violation } from './check/history.ts';
 import type { Recorder } from './check/recorder.ts';

@@ -26,7 +26,7 @@ async function prototypeIn<Instance>(file: string, name: string): Promise<Instan
   return (await import(new URL(file, server).href))[name].prototype;
 }
 
-const loops = await prototypeIn<TurnLoop>('node/host/turn-loop.js', 'TurnLoop');
+const loops = await prototypeIn<TurnLoop>('node/replicas/turn-loop/turn-loop.js', 'TurnLoop');
 const { startTicks } = loops;
 loops.startTicks = function (this: TurnLoop): void {
   loop = this;
@@ -40,7 +40,7 @@ logs.append = function (this: WriteAheadLog, ...args): void {
   append.apply(this, args);
 };
 
-const links = await prototypeIn<PeerLinks>('node/links/peer-links.js', 'PeerLinks');
+const links = await prototypeIn<PeerLinks>('node/network/connections/peer-links.js', 'PeerLinks');
 const { send } = links;
 links.send = function (this: PeerLinks, ...args): boolean {
   peerMessages += 1;

@@ -1,9 +1,9 @@
 /**
- * The links between the nodes of a simulated cluster, with the guarantees of `node/links/LINKS.md`.
+ * The links between the nodes of a simulated cluster, with the guarantees of `node/network/connections/LINKS.md`.
  */
 import type { NodeId } from '../../src/base/ids.ts';
-import { Lane, snapshotLane } from '../../src/node/links/lane.ts';
-import type { PeerTransportLinks } from '../../src/node/peers/peer-transport.ts';
+import { Lane, snapshotLane } from '../../src/node/network/connections/lane.ts';
+import type { PeerTransportLinks } from '../../src/node/network/peer-transport.ts';
 import type { Prng } from '../../test/prng.ts';
 import { copiesOf } from '../chunks.ts';
 import type { ClusterNode } from '../partition/cluster-node.ts';

@@ -4,18 +4,18 @@
  */
 import { type Edit, focused, type Mutant, tested } from './table.ts';
 
-const group = 'server/dist/src/node/groups/group.js';
-const partitionGroup = 'server/dist/src/node/groups/partition-group.js';
-const replica = 'server/dist/src/node/groups/replica.js';
-const replicas = 'server/dist/src/node/host/replicas.js';
-const maker = 'server/dist/src/node/host/group-maker.js';
-const loop = 'server/dist/src/node/host/turn-loop.js';
-const installer = 'server/dist/src/node/snapshots/snapshot-installer.js';
-const room = 'server/dist/src/node/capacity/full-disk-or-memory.js';
+const group = 'server/dist/src/node/replicas/raft-groups/group.js';
+const partitionGroup = 'server/dist/src/node/replicas/raft-groups/partition-group.js';
+const replica = 'server/dist/src/node/replicas/raft-groups/replica.js';
+const replicas = 'server/dist/src/node/replicas/local-replicas.js';
+const maker = 'server/dist/src/node/replicas/group-maker.js';
+const loop = 'server/dist/src/node/replicas/turn-loop/turn-loop.js';
+const installer = 'server/dist/src/node/replicas/snapshots/snapshot-installer.js';
+const room = 'server/dist/src/node/replicas/capacity/full-disk-or-memory.js';
 const takes = 'server/dist/src/core/partition-leader/tuples/takes.js';
 const sessions = 'server/dist/src/core/partition/sessions/sessions.js';
 const savedSession = 'server/dist/src/core/partition/sessions/saved-session.js';
-const sessionlessTake = 'server/dist/src/node/router/kinds/sessionless-take.js';
+const sessionlessTake = 'server/dist/src/node/calls/router/takes/sessionless-take.js';
 
 function several(name: string, ...edits: readonly Edit[]): Mutant {
   return { world: 'partition', name, edits };
@@ -96,17 +96,17 @@ export const partitionMutants: readonly Mutant[] = [
     ...several(
       'a take is not resent after a broken link',
       {
-        file: 'server/dist/src/node/router/kinds/direct-take.js',
+        file: 'server/dist/src/node/calls/router/takes/direct-take.js',
         find: 'if (partition === this.#partition)\n            this.#epoch = undefined;',
         replace: '',
       },
       {
-        file: 'server/dist/src/node/router/kinds/offered-take.js',
+        file: 'server/dist/src/node/calls/router/takes/offered-take.js',
         find: 'this.#epochs[at] = undefined;',
         replace: '',
       },
     ),
-    test: 'server/dist/src/node/router/kinds/test/takes.test.js',
+    test: 'server/dist/src/node/calls/router/takes/test/takes.test.js',
   },
   // S4: a node pauses together with the home of its session.
   one(
@@ -152,7 +152,7 @@ export const partitionMutants: readonly Mutant[] = [
     "assert(state instanceof PartitionState, 'the state of a partition must be a space');",
   ),
   tested(
-    'server/dist/src/node/host/test/cluster.test.js',
+    'server/dist/src/node/replicas/test/cluster.test.js',
     one(
       'a removed replica returns at the next start',
       replicas,
@@ -184,10 +184,10 @@ export const partitionMutants: readonly Mutant[] = [
   {
     ...one(
       'a read of many omits partitions that did not answer',
-      'server/dist/src/node/router/kinds/reading.js',
+      'server/dist/src/node/calls/router/reads/read-calls.js',
       'endWait() {',
       'end(answer) {\n        super.end("reason" in answer && this.#found.length > 0 ? this.#answer() : answer);\n    }\n    endWait() {',
     ),
-    test: 'server/dist/src/node/router/test/router.test.js',
+    test: 'server/dist/src/node/calls/router/test/router.test.js',
   },
 ];

@@ -4,7 +4,7 @@ import type { Mutant } from './table.ts';
 export const partition = 'server/dist/src/core/partition';
 export const life: string = `${partition}/jobs/job-life.js`;
 export const leader = 'server/dist/src/core/partition-leader';
-const workers = 'server/dist/src/node/workers';
+const workers = 'server/dist/src/node/calls/workers';
 
 /** Runs in the partition world, whose leaders change and send snapshots. */
 export function one(name: string, file: string, find: string, replace: string): Mutant {

@@ -42,13 +42,13 @@ export function tested(test: string, mutant: Mutant): Mutant {
 }
 
 const apply = 'server/dist/src/core/partition/apply.js';
-const notify = 'server/dist/src/node/notify/notify.js';
+const notify = 'server/dist/src/node/calls/notify/notify.js';
 const savedSession = 'server/dist/src/core/partition/sessions/saved-session.js';
 const jobLife = 'server/dist/src/core/partition/jobs/job-life.js';
 const sessions = 'server/dist/src/core/partition/sessions/sessions.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const partitionState = 'server/dist/src/core/partition/partition-state.js';
-const offered = 'server/dist/src/node/router/kinds/offered-take.js';
+const offered = 'server/dist/src/node/calls/router/takes/offered-take.js';
 const takes = 'server/dist/src/core/partition-leader/tuples/takes.js';
 const leader = 'server/dist/src/core/partition-leader/leader.js';
 const home = 'server/dist/src/core/partition-leader/sessions/sessions.js';
@@ -56,10 +56,10 @@ const reads = 'server/dist/src/core/partition-leader/tuples/reads.js';
 const search = 'server/dist/src/core/partition-leader/search/search.js';
 const housekeeping = 'server/dist/src/core/partition-leader/housekeeping.js';
 const log = 'server/dist/src/node/storage/log.js';
-const snapshotter = 'server/dist/src/node/snapshots/snapshotter.js';
-const notifyStart = 'server/dist/src/node/notify/notify-start.js';
-const ownSessions = 'server/dist/src/node/router/kinds/node-sessions.js';
-const ownTake = 'server/dist/src/node/router/kinds/sessionless-take.js';
+const snapshotter = 'server/dist/src/node/replicas/snapshots/snapshotter.js';
+const notifyStart = 'server/dist/src/node/calls/notify/notify-start.js';
+const ownSessions = 'server/dist/src/node/calls/router/sessions/node-sessions.js';
+const ownTake = 'server/dist/src/node/calls/router/takes/sessionless-take.js';
 const clientOutcomes = 'client/dist/src/engine/outcomes.js';
 const clientSession = 'client/dist/src/engine/session.js';
 
@@ -342,7 +342,7 @@ const time: readonly Mutant[] = [
     name: 'timestamps follow the wall clock',
     edits: [
       {
-        file: 'server/dist/src/node/groups/timestamp-clock.js',
+        file: 'server/dist/src/node/replicas/raft-groups/timestamp-clock.js',
         find: 'Math.max(options.lastTimestampMs, Math.floor(options.wallMs))',
         replace: 'Math.floor(options.wallMs)',
       },
@@ -365,7 +365,7 @@ const durability: readonly Mutant[] = [
   one('the log is never synced', log, 'await file.sync();', ''),
   one(
     'recovery removes a torn tail below the durable mark',
-    'server/dist/src/node/storage/recovery.js',
+    'server/dist/src/node/storage/open-log.js',
     'this.#searchBehind(image, from ?? 0);',
     'this.#searchBehind(image, from === undefined ? 0 : this.#lastFrom);',
   ),
@@ -415,7 +415,7 @@ const notification: readonly Mutant[] = [
   ),
   one(
     'cursors do not move past unwanted events before the next heartbeat',
-    'server/dist/src/node/notify/notify.js',
+    'server/dist/src/node/calls/notify/notify.js',
     '!isBehind && ',
     '',
     'pinned',
@@ -505,7 +505,7 @@ const storageMutants: readonly Mutant[] = [
 ];
 
 const fileStore = 'server/dist/src/node/storage/file-store.js';
-const spiller = 'server/dist/src/node/files/spiller.js';
+const spiller = 'server/dist/src/node/replicas/spill/spiller.js';
 
 const fileMutants: readonly Mutant[] = [
   one('a file with tuples is not synced', fileStore, 'await file.sync();', '', 'snapshots'),

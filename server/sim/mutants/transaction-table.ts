@@ -10,8 +10,8 @@ const coordinator = `${leader}/transactions/coordinator.js`;
 const openReads = `${leader}/context/open-reads.js`;
 const participant = `${leader}/transactions/participant.js`;
 const reads = `${leader}/tuples/reads.js`;
-const procedures = 'server/dist/src/node/router/procedures';
-const router = 'server/dist/src/node/router/transactions';
+const procedures = 'server/dist/src/node/calls/router/procedures';
+const router = 'server/dist/src/node/calls/router/transactions';
 
 /** Runs on one node, which has many partitions. */
 function one(name: string, file: string, find: string, replace: string, ...more: Edit[]): Mutant {
@@ -115,7 +115,7 @@ export const transactionMutants: readonly Mutant[] = [
       'const verdict =',
       'return withoutReads(answer);\nconst verdict =',
     ),
-    test: 'server/dist/src/node/router/test/atomic-get.test.js',
+    test: 'server/dist/src/node/calls/router/test/atomic-get.test.js',
   },
   one(
     'T8: a get only waits for the intent of its first key',

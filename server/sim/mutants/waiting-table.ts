@@ -9,7 +9,7 @@ const transactions = `${leader}/waiters/waiting-transactions.js`;
 const jobWaiters = `${leader}/waiters/job-waiters.js`;
 const windows = `${leader}/waiters/reader-windows.js`;
 const groups = `${leader}/waiters/worker-groups.js`;
-const finishStep = 'server/dist/src/node/router/procedures/finish-step.js';
+const finishStep = 'server/dist/src/node/calls/router/procedures/finish-step.js';
 
 function one(name: string, file: string, find: string, replace: string): Mutant {
   return { name, world: 'cluster', profile: 'waiting', edits: [{ file, find, replace }] };

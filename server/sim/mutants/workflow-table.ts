@@ -25,7 +25,7 @@ export const workflowMutants: readonly Mutant[] = [
   ),
   one(
     'a sweep of several partitions has only one round',
-    'server/dist/src/node/router/kinds/sweep.js',
+    'server/dist/src/node/calls/router/writes/change-matching-jobs.js',
     'this.#plan.partitions.length === 1',
     'true',
   ),

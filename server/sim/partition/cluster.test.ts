@@ -1,6 +1,6 @@
 import test from 'ava';
 import type { PartitionId, RouterId, Term } from '../../src/base/ids.ts';
-import type { RouterPort } from '../../src/node/host/routers.ts';
+import type { RouterPort } from '../../src/node/replicas/turn-loop/attached-routers.ts';
 import { Prng } from '../../test/prng.ts';
 import { Scheduler, SimProcess } from '../scheduler.ts';
 import { Cluster, type ClusterParts } from './cluster.ts';

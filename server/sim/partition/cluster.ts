@@ -6,12 +6,12 @@
 import type { GroupId, NodeId, PartitionId, RouterId } from '../../src/base/ids.ts';
 import type { ClusterView } from '../../src/core/cluster/cluster-view.ts';
 import { type Message, MessageKind } from '../../src/core/raft/message.ts';
-import type { Peers } from '../../src/node/groups/peers.ts';
-import type { PartitionHost } from '../../src/node/host/partition-host.ts';
-import type { EventSources } from '../../src/node/notify/event-sources.ts';
-import { MapClient } from '../../src/node/peers/requests/map-client.ts';
-import type { AnswerTo } from '../../src/node/peers/requests/peer-rpc.ts';
-import type { Partitions } from '../../src/node/router/router.ts';
+import type { EventSources } from '../../src/node/network/event-sources/event-sources.ts';
+import type { Partitions } from '../../src/node/network/partitions.ts';
+import { MapClient } from '../../src/node/network/requests/map-client.ts';
+import type { AnswerTo } from '../../src/node/network/requests/peer-rpc.ts';
+import type { Peers } from '../../src/node/replicas/context/peers.ts';
+import type { PartitionHost } from '../../src/node/replicas/partition-host.ts';
 import type { FromLeader } from '../../src/schema/gen/coordination.ts';
 import type { Prng } from '../../test/prng.ts';
 import { copiesOf } from '../chunks.ts';

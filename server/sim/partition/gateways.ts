@@ -3,7 +3,7 @@
 import { present } from '../../src/base/assert.ts';
 import type { LogIndex, NodeId, PartitionId, SpaceId, Term } from '../../src/base/ids.ts';
 import type { ClusterView } from '../../src/core/cluster/cluster-view.ts';
-import type { IndexAnswer } from '../../src/node/notify/replica-ages.ts';
+import type { IndexAnswer } from '../../src/node/network/event-sources/replica-ages.ts';
 import { SimGateway } from '../gateway.ts';
 import type { SimNetwork } from '../network.ts';
 import { ownEventSources } from '../own-event-sources.ts';

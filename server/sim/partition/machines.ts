@@ -1,6 +1,7 @@
 /** The machines of a simulated cluster: how their processes start, pause, fail and end. */
 import type { GroupId } from '../../src/base/ids.ts';
-import { type Bootstrap, bootstrapAll } from '../../src/node/recovery/bootstrap.ts';
+import type { Bootstrap } from '../../src/node/replicas/context/host-options.ts';
+import { bootstrapAll } from '../../src/node/replicas/recovery/bootstrap.ts';
 import { Prng } from '../../test/prng.ts';
 import { MeshCluster } from '../cluster/mesh-cluster.ts';
 import { SimDisk } from '../disk.ts';

@@ -5,9 +5,9 @@
  */
 import type { GroupId, NodeId } from '../../src/base/ids.ts';
 import { type Message, MessageKind } from '../../src/core/raft/message.ts';
-import { BatchWriter, readBatch } from '../../src/node/links/batch.ts';
-import { PayloadMemory } from '../../src/node/links/payload-memory.ts';
-import { raftBatch } from '../../src/node/links/raft-codec.ts';
+import { BatchWriter, readBatch } from '../../src/node/network/codecs/batch.ts';
+import { PayloadMemory } from '../../src/node/network/codecs/payload-memory.ts';
+import { raftBatch } from '../../src/node/network/codecs/raft-codec.ts';
 import type { Prng } from '../../test/prng.ts';
 import type { Scheduler, SimProcess } from '../scheduler.ts';
 

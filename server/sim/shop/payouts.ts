@@ -6,7 +6,11 @@ import { encodeTemplate, encodeTuple, encodeValue, fieldPaths, type Value } from
 import { plainDefinition } from '../../src/core/partition/grid/definition.ts';
 import { described } from '../../src/core/partition/jobs/described.ts';
 import { untakenStates } from '../../src/core/partition/store/rows.ts';
-import { commitOf, type RequestedChange, transactionOf } from '../../src/node/router/request.ts';
+import {
+  commitOf,
+  type RequestedChange,
+  transactionOf,
+} from '../../src/node/calls/router/context/request.ts';
 import type { JobChange, ReadId } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';

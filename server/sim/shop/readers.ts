@@ -4,7 +4,7 @@ import { decodeTuple, encodeTemplate, eventTag, limits, type Value } from '@tupl
 import type { PartitionId } from '../../src/base/ids.ts';
 import type { LoggedEventKind, SpaceEvent } from '../../src/core/partition/events/event-codec.ts';
 import { loggedEventKinds } from '../../src/core/partition/events/event-codec.ts';
-import type { Answer, Request } from '../../src/node/router/request.ts';
+import type { Answer, Request } from '../../src/node/calls/router/context/request.ts';
 import type { Prng } from '../../test/prng.ts';
 import { type Books, fieldsOf } from './books.ts';
 import type { ShopAtRest } from './checkers.ts';

@@ -7,8 +7,8 @@ import { encodeTemplate, encodeTuple, eventTag, type Value } from '@tuplet/proto
 import { partitionOf, type TupleId } from '../../src/base/ids.ts';
 import { described } from '../../src/core/partition/jobs/described.ts';
 import { withoutMatches } from '../../src/core/partition/jobs/history/block-search.ts';
-import type { PartitionHost } from '../../src/node/host/partition-host.ts';
-import { commitOf, transactionOf } from '../../src/node/router/request.ts';
+import { commitOf, transactionOf } from '../../src/node/calls/router/context/request.ts';
+import type { PartitionHost } from '../../src/node/replicas/partition-host.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';

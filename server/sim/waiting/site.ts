@@ -1,6 +1,10 @@
 /** A few scarce things with their own waiters, so that a run has many independent queues. */
 import { encodeTuple, encodeValue, type Value } from '@tuplet/proto';
-import { commitOf, type RequestedChange, transactionOf } from '../../src/node/router/request.ts';
+import {
+  commitOf,
+  type RequestedChange,
+  transactionOf,
+} from '../../src/node/calls/router/context/request.ts';
 import { outcomeOf } from '../router-client.ts';
 import {
   describe,

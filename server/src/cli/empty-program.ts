@@ -3,7 +3,7 @@ import { shortMessage } from '@tuplet/proto';
 import { exitCodes, exitCodesHelp } from '@tuplet/tools/exit';
 import { say } from '@tuplet/tools/terminal';
 import { Command } from 'commander';
-import { version } from '../version.ts';
+import { version } from '../node/system/version.ts';
 
 export function emptyProgram(): Command {
   const program = new Command('tuplet')

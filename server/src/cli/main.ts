@@ -4,8 +4,8 @@ import module from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { rejectDebugger, tolerateClosedTerminal } from '@tuplet/tools/signals';
 import { print } from '@tuplet/tools/terminal';
+import { version } from '../node/system/version.ts';
 import { levels, levelsText } from '../schema/levels.ts';
-import { version } from '../version.ts';
 
 rejectDebugger();
 tolerateClosedTerminal();

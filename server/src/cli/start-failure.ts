@@ -4,8 +4,8 @@ import { exitCodes } from '@tuplet/tools/exit';
 import { addressOf } from '../base/address.ts';
 import { DiskError } from '../base/environment.ts';
 import { FormatError } from '../base/format-error.ts';
-import { StartError } from '../node/recovery/start-error.ts';
 import { LogDamaged, lossAdvice, SnapshotDamaged } from '../node/storage/damage.ts';
+import { StartError } from '../node/system/start-error.ts';
 import { BackupError } from './backup/backup-error.ts';
 
 export interface StartPlace {

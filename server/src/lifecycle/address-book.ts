@@ -1,7 +1,7 @@
 import type { NodeId } from '../base/ids.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
-import type { CandidateAddresses } from '../node/links/peer-link.ts';
-import type { PeerCandidates } from '../node/links/peer-links.ts';
+import type { CandidateAddresses } from '../node/network/connections/peer-link.ts';
+import type { PeerCandidates } from '../node/network/connections/peer-links.ts';
 import type { NodeRecord } from '../schema/gen/map.ts';
 import type { NodeStart } from './node-start.ts';
 

@@ -11,9 +11,9 @@ import { AdminTokens } from '../edge/access/admin-tokens.ts';
 import type { JsonWebTokenOptions } from '../edge/access/json-web-tokens.ts';
 import type { ClientTls } from '../edge/api/client-port.ts';
 import type { Monitor } from '../edge/monitoring/monitor.ts';
-import type { Router } from '../node/router/router.ts';
+import type { Router } from '../node/calls/router/router.ts';
+import { type CertificateUse, certificatesFrom } from '../node/network/tls/certificate-files.ts';
 import { hostClock } from '../node/system/clock.ts';
-import { type CertificateUse, certificatesFrom } from '../node/tls/certificate-files.ts';
 import type { NodeLog } from './log-node-events.ts';
 import type { NodeOptions } from './node.ts';
 

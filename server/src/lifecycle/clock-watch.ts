@@ -8,7 +8,7 @@ import { every } from '../base/every.ts';
 import type { NodeId, PartitionId } from '../base/ids.ts';
 import { outageMsMax } from '../base/limits.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
-import type { PartitionHost } from '../node/host/partition-host.ts';
+import type { PartitionHost } from '../node/replicas/partition-host.ts';
 import type { NodeStatus } from '../schema/gen/coordination.ts';
 import { type JsonFile, readJson, writeJson } from './json-file.ts';
 import type { NodeLog } from './log-node-events.ts';

@@ -2,11 +2,11 @@
 import type { Cancel, Clock } from '../base/environment.ts';
 import { every } from '../base/every.ts';
 import { nodeProgram } from '../base/ids.ts';
-import type { PartitionHost } from '../node/host/partition-host.ts';
-import { isFailure } from '../node/router/failure.ts';
-import type { Router } from '../node/router/router.ts';
+import type { Router } from '../node/calls/router/router.ts';
+import type { PartitionHost } from '../node/replicas/partition-host.ts';
 import type { PinnedFolder } from '../node/system/pinned-folder.ts';
 import { endedPrograms, forgetProgram } from '../node/system/program-locks.ts';
+import { isFailure } from '../schema/failure.ts';
 
 /** How often the node tries the locks of the programs, in ms. */
 const pollMs = 1_000;

@@ -1,7 +1,7 @@
 import type { Cancel, Clock } from '../base/environment.ts';
 import { every } from '../base/every.ts';
 import { commonLevel } from '../core/cluster/nodes.ts';
-import type { MapPort } from '../node/groups/map-port.ts';
+import type { MapPort } from '../node/replicas/raft-groups/map-port.ts';
 
 /** How often the leader of the cluster map compares the levels of the nodes, in ms. */
 const levelPollMs = 60_000;

@@ -2,7 +2,7 @@
 
 import type { Disk } from '../base/environment.ts';
 import type { NodeId } from '../base/ids.ts';
-import { StartError } from '../node/recovery/start-error.ts';
+import { StartError } from '../node/system/start-error.ts';
 import { isNodeKey } from '../schema/checks.ts';
 import type { JoinResponse } from '../schema/gen/peer.ts';
 import { type JsonFile, readJson, writeJson } from './json-file.ts';

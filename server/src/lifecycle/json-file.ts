@@ -1,7 +1,7 @@
 /** Reads and writes small files in the data folder, such as `node.json`. */
 import { type Disk, DiskError } from '../base/environment.ts';
 import { checkFormat, dataFormat } from '../base/format-error.ts';
-import { StartError } from '../node/recovery/start-error.ts';
+import { StartError } from '../node/system/start-error.ts';
 
 /** The name of a file. `what`: its content, for errors. */
 export interface JsonFile {

@@ -7,8 +7,8 @@ import type { GroupId, NodeId } from '../base/ids.ts';
 import { Role } from '../core/raft/state.ts';
 import type { GatewayOptions } from '../edge/api/gateway.ts';
 import type { Alarm, AlarmKind } from '../edge/monitoring/alarms.ts';
-import type { HostEvent } from '../node/host/host-event.ts';
-import type { Rejection } from '../node/links/handshake.ts';
+import type { Rejection } from '../node/network/connections/handshake.ts';
+import type { HostEvent } from '../node/replicas/context/host-event.ts';
 import type { RestoredMap } from '../schema/gen/map.ts';
 import { LogRateLimit } from './log-rate-limit.ts';
 

@@ -17,13 +17,11 @@ import { numberProblem } from '../core/cluster/nodes.ts';
 import { mapGroup } from '../core/cluster/placements.ts';
 import type { ClusterPorts } from '../edge/api/admin/cluster-admin.ts';
 import type { Monitor, ServingNode } from '../edge/monitoring/monitor.ts';
-import type { HostOptions } from '../node/host/host-options.ts';
-import type { PartitionHost } from '../node/host/partition-host.ts';
-import { levelRejection } from '../node/links/handshake.ts';
-import { type PeerCredentials, socketFolderOf } from '../node/links/peer-credentials.ts';
-import { PeerLinks } from '../node/links/peer-links.ts';
-import type { JoinVerdict } from '../node/links/peer-server.ts';
-import { PeerTransport } from '../node/peers/peer-transport.ts';
+import { levelRejection } from '../node/network/connections/handshake.ts';
+import { PeerLinks } from '../node/network/connections/peer-links.ts';
+import type { JoinVerdict } from '../node/network/connections/peer-server.ts';
+import { PeerTransport } from '../node/network/peer-transport.ts';
+import { type PeerCredentials, socketFolderOf } from '../node/network/tls/peer-credentials.ts';
 import { Allocator } from '../node/placement/allocator.ts';
 import { LayoutDriver } from '../node/placement/layout-driver.ts';
 import { LayoutPlanner } from '../node/placement/layout-planner.ts';
@@ -35,7 +33,9 @@ import {
   handOverWhile,
   transferLeaderships,
 } from '../node/placement/transfer-leaderships.ts';
-import { StartError } from '../node/recovery/start-error.ts';
+import type { HostOptions } from '../node/replicas/context/host-options.ts';
+import type { PartitionHost } from '../node/replicas/partition-host.ts';
+import { StartError } from '../node/system/start-error.ts';
 import { isNodeKey } from '../schema/checks.ts';
 import type { Hello, JoinRequest } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';

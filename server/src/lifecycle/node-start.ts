@@ -1,10 +1,11 @@
 import type { Clock, Disk, Random } from '../base/environment.ts';
 import { type NodeId, randomId } from '../base/ids.ts';
-import { askToJoin } from '../node/links/join-request.ts';
-import type { PeerCredentials } from '../node/links/peer-credentials.ts';
-import type { PeerAddresses } from '../node/links/peer-links.ts';
-import { type Bootstrap, initialMemberAt, lone } from '../node/recovery/bootstrap.ts';
-import { StartError } from '../node/recovery/start-error.ts';
+import { askToJoin } from '../node/network/connections/join-request.ts';
+import type { PeerAddresses } from '../node/network/connections/peer-links.ts';
+import type { PeerCredentials } from '../node/network/tls/peer-credentials.ts';
+import type { Bootstrap } from '../node/replicas/context/host-options.ts';
+import { initialMemberAt, lone } from '../node/replicas/recovery/bootstrap.ts';
+import { StartError } from '../node/system/start-error.ts';
 import { type InitialMemberKey, readNodeIdentity } from './identity.ts';
 import { Bootstrapper } from './initial-members.ts';
 import { begun, expelled, type JoinedIdentity, type JoinOptions, join } from './join.ts';

@@ -24,21 +24,21 @@ import { Gateway, type GatewayLimits, type GatewayOptions } from '../edge/api/ga
 import { Alarms } from '../edge/monitoring/alarms.ts';
 import { Monitor } from '../edge/monitoring/monitor.ts';
 import type { Pages } from '../edge/monitoring/operator-port.ts';
-import type { HostOptions } from '../node/host/host-options.ts';
-import { PartitionHost } from '../node/host/partition-host.ts';
+import { historyPage, type PageSources } from '../node/calls/history-page.ts';
+import { DroppedSpaces } from '../node/calls/router/dropped-spaces.ts';
+import { Router } from '../node/calls/router/router.ts';
+import { Schedules } from '../node/calls/schedule-runner.ts';
+import type { PeerTransport } from '../node/network/peer-transport.ts';
+import { type CertificatePaths, certificatesFrom } from '../node/network/tls/certificate-files.ts';
 import {
   type PeerCredentials,
   socketFolderOf,
   type WithoutTls,
-} from '../node/links/peer-credentials.ts';
-import type { PeerTransport } from '../node/peers/peer-transport.ts';
+} from '../node/network/tls/peer-credentials.ts';
 import { TagArranger } from '../node/placement/tag-arranger.ts';
-import type { Restore } from '../node/recovery/restoring.ts';
-import { permanentExitCode, restoredBefore, StartError } from '../node/recovery/start-error.ts';
-import { DroppedSpaces } from '../node/router/dropped-spaces.ts';
-import { Router } from '../node/router/router.ts';
-import { Schedules } from '../node/schedules/schedules.ts';
-import { snapshotTailsMemoryBytes } from '../node/snapshots/snapshotter.ts';
+import type { HostOptions, Restore } from '../node/replicas/context/host-options.ts';
+import { PartitionHost } from '../node/replicas/partition-host.ts';
+import { snapshotTailsMemoryBytes } from '../node/replicas/snapshots/snapshotter.ts';
 import { checkAddresses } from '../node/system/check-addresses.ts';
 import { checkFolder } from '../node/system/check-folder.ts';
 import { hostClock } from '../node/system/clock.ts';
@@ -47,9 +47,9 @@ import { diskBytesOf, smallDiskWarning } from '../node/system/disk-size.ts';
 import { MemoryLimit, memoryBytesDefault, memoryTaken } from '../node/system/memory-limit.ts';
 import { connectionsAllowed } from '../node/system/open-files.ts';
 import { hostRandom } from '../node/system/random.ts';
-import { type CertificatePaths, certificatesFrom } from '../node/tls/certificate-files.ts';
+import { permanentExitCode, restoredBefore, StartError } from '../node/system/start-error.ts';
+import { version } from '../node/system/version.ts';
 import type { NodeRecord } from '../schema/gen/map.ts';
-import { version } from '../version.ts';
 import type { Sibling } from './address-book.ts';
 import {
   type AccessOptions,
@@ -397,7 +397,7 @@ async function startMonitored(
     router,
     eventSources: membership.peerTransport.eventSources(),
     starts: isSingleFolder ? await recordStart(disk, host) : undefined,
-    historyPage: (request) => membership.peerTransport.historyPage(request),
+    historyPage: (request) => historyPage(pageSources(parts), request),
     admin: adminOf(parts, openPeerPort, startedMs),
     stateOf: (...group) => membership.peerTransport.stateOf(...group),
     snapshotCluster: () => membership.peerTransport.snapshotCluster(),
@@ -432,6 +432,12 @@ async function startMonitored(
   monitor.serves({ host, router, gateway, watch, clocks, ...monitored });
   const serving = { router, droppedSpaces, schedules, gateway, watch, clocks, unwatch, disk };
   return runningNode(options, parts, serving);
+}
+
+function pageSources({ clock, host, membership }: NodeParts): PageSources {
+  const { directory, invoke } = membership.peerTransport;
+  const leaderOf: PageSources['leaderOf'] = (partition) => directory.leaderOf(partition)?.node;
+  return { clock, map: host.map.cluster, leaderOf, invoke };
 }
 
 /** Runs the work that became due while the folder was closed, and then watches the folder and its programs. */

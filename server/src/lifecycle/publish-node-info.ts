@@ -4,7 +4,7 @@ import type { Cancel, Clock } from '../base/environment.ts';
 import { every } from '../base/every.ts';
 import type { NodeId } from '../base/ids.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
-import type { MapPort } from '../node/groups/map-port.ts';
+import type { MapPort } from '../node/replicas/raft-groups/map-port.ts';
 import type { MapCommand, NodeDescription } from '../schema/gen/map.ts';
 import { levels } from '../schema/levels.ts';
 

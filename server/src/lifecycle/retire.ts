@@ -2,7 +2,7 @@
 import type { Cancel, Clock } from '../base/environment.ts';
 import { every } from '../base/every.ts';
 import type { NodeId } from '../base/ids.ts';
-import type { MapPort } from '../node/groups/map-port.ts';
+import type { MapPort } from '../node/replicas/raft-groups/map-port.ts';
 
 /** How often the node checks whether it can take the next step, in ms. */
 const retirePollMs = 200;

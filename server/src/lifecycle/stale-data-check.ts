@@ -7,7 +7,7 @@
  */
 import type { Clock, Disk } from '../base/environment.ts';
 import type { NodeId } from '../base/ids.ts';
-import { StartError } from '../node/recovery/start-error.ts';
+import { StartError } from '../node/system/start-error.ts';
 import type { Hello } from '../schema/gen/peer.ts';
 import { type JsonFile, readJson, writeJson } from './json-file.ts';
 

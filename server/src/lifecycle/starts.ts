@@ -4,8 +4,8 @@
  */
 import { randomInt } from 'node:crypto';
 import type { Disk } from '../base/environment.ts';
-import type { PartitionHost } from '../node/host/partition-host.ts';
-import type { RecordedStart, Starts } from '../node/notify/cursor.ts';
+import type { RecordedStart, Starts } from '../node/calls/notify/cursor.ts';
+import type { PartitionHost } from '../node/replicas/partition-host.ts';
 import { type JsonFile, readJson, writeJson } from './json-file.ts';
 
 const startsFile: JsonFile = { name: 'starts.json', what: 'list of starts' };

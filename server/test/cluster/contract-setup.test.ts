@@ -6,7 +6,7 @@ import {
   type TestNode,
   type TestNodeOptions,
 } from '../../src/lifecycle/test-node.ts';
-import { PeerLinks } from '../../src/node/links/peer-links.ts';
+import { PeerLinks } from '../../src/node/network/connections/peer-links.ts';
 import { splitTag } from '../contract/house.ts';
 import { failing } from '../contract/setups.ts';
 import { startThreeNodes } from '../contract/three-nodes.ts';

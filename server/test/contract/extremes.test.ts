@@ -4,7 +4,7 @@ import { durationMsMax, durationOfMs } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import { present } from '../../src/base/assert.ts';
-import { decodeCursor, encodeCursor } from '../../src/node/notify/cursor.ts';
+import { decodeCursor, encodeCursor } from '../../src/node/calls/notify/cursor.ts';
 import { tuple } from '../router/bench.ts';
 import { BareWorker } from './bare-worker.ts';
 import { exactQuotas, fromNow, jobs, startHouse } from './house.ts';

@@ -2,8 +2,8 @@
 import { t as m, type Space, type Transaction } from '@tuplet/client';
 import test from 'ava';
 import { Plan } from '../../src/core/partition/transactions/plan.ts';
-import { requestBytes } from '../../src/node/router/request.ts';
-import { Router } from '../../src/node/router/router.ts';
+import { requestBytes } from '../../src/node/calls/router/context/request.ts';
+import { Router } from '../../src/node/calls/router/router.ts';
 import { Prng } from '../prng.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';
 

@@ -4,7 +4,7 @@ import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from '
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
-import type { Certificates } from '../../src/node/links/peer-credentials.ts';
+import type { Certificates } from '../../src/node/network/tls/peer-credentials.ts';
 
 /** Differences from a valid certificate. */
 export interface CertificateOptions {

@@ -1,6 +1,6 @@
 import { Channel, ChannelCredentials, type StatusObject } from '@grpc/grpc-js';
-import { OutgoingCall } from '../../src/node/links/outgoing-call.ts';
-import { linkPath } from '../../src/node/links/peer-service.ts';
+import { OutgoingCall } from '../../src/node/network/connections/outgoing-call.ts';
+import { linkPath } from '../../src/node/network/connections/peer-service.ts';
 
 /** How a node ends a peer's stream that begins with these bytes. */
 export async function endOf(address: string, first: Buffer): Promise<StatusObject> {

@@ -9,8 +9,8 @@ import { pathToFileURL } from 'node:url';
 import { credentials, Metadata } from '@grpc/grpc-js';
 import { dataFormat } from '../../src/base/format-error.ts';
 import type { NodeId } from '../../src/base/ids.ts';
-import { Lane, laneRules } from '../../src/node/links/lane.ts';
-import { PeerClient } from '../../src/node/links/peer-client.ts';
+import { Lane, laneRules } from '../../src/node/network/connections/lane.ts';
+import { PeerClient } from '../../src/node/network/connections/peer-client.ts';
 import { levels } from '../../src/schema/levels.ts';
 import { repositoryRoot } from '../repository.ts';
 

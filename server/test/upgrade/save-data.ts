@@ -2,7 +2,7 @@
 import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect } from '@tuplet/client';
-import { version } from '../../src/version.ts';
+import { version } from '../../src/node/system/version.ts';
 import { ServerProcess } from '../process/server-process.ts';
 import { contentsOf, fill } from './contents.ts';
 import { pack, releasedFolder } from './releases.ts';

@@ -13,9 +13,13 @@ import { PartitionState } from '../../core/partition/partition-state.ts';
 import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
 import { addContents } from '../../core/partition/splits/merge.ts';
 import { checkFolderFormat } from '../../lifecycle/folder-format.ts';
-import { spilledIn } from '../../node/files/repair/records.ts';
-import { completeSplit, loadLastCopy, RecoveredState } from '../../node/recovery/recovery.ts';
-import { withRecords } from '../../node/snapshots/snapshot-records.ts';
+import {
+  completeSplit,
+  loadLastCopy,
+  RecoveredState,
+} from '../../node/replicas/recovery/recover-replicas.ts';
+import { spilledIn } from '../../node/replicas/repair/records.ts';
+import { withRecords } from '../../node/replicas/snapshots/snapshot-records.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
 import { FileStore, unpackRecord } from '../../node/storage/file-store.ts';
 import { type KeptGroup, NothingToSurvey, survey } from '../../node/storage/survey.ts';

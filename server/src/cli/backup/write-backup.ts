@@ -3,7 +3,7 @@ import { type FileHandle, open, readdir, rm, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { removesTuple } from '../../core/partition/jobs/effects.ts';
 import { fileMode, makeFolders } from '../../node/system/make-folders.ts';
-import { version } from '../../version.ts';
+import { version } from '../../node/system/version.ts';
 import { BackupError } from './backup-error.ts';
 import { encodeManifest, type GroupFile, type Manifest, manifestName } from './manifest.ts';
 import { createFile } from './new-file.ts';

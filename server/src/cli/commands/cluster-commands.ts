@@ -38,8 +38,8 @@ import { pause } from '@tuplet/tools/pause';
 import { say } from '@tuplet/tools/terminal';
 import { type Command, Option } from 'commander';
 import { isLoopback } from '../../base/address.ts';
+import { version } from '../../node/system/version.ts';
 import { levels, levelsText, supports } from '../../schema/levels.ts';
-import { version } from '../../version.ts';
 import { dialArgument, parseReplicas } from '../cluster-options.ts';
 import { addUp } from './cluster-up.ts';
 

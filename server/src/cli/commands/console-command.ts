@@ -13,8 +13,8 @@ import { say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
 import { addressOf, isLoopback } from '../../base/address.ts';
 import { FailedLogins } from '../../edge/api/limits/failed-logins.ts';
-import { certificatesFrom } from '../../node/tls/certificate-files.ts';
-import { contextOf } from '../../node/tls/tls-server.ts';
+import { certificatesFrom } from '../../node/network/tls/certificate-files.ts';
+import { contextOf } from '../../node/network/tls/tls-server.ts';
 import { listenArgument } from '../cluster-options.ts';
 
 interface ConsoleCommandOptions extends Omit<ClientOptions, 'output'> {

@@ -12,7 +12,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { Logger } from 'pino';
 import { defaultListen } from '../../base/address.ts';
 import type { ClusterOptions, NodeOptions, RunningNode } from '../../lifecycle/node.ts';
-import { restoredBefore } from '../../node/recovery/start-error.ts';
+import { restoredBefore } from '../../node/system/start-error.ts';
 import { openServiceManager } from '../../node/system/systemd.ts';
 import { addClientPortOptions, clientPortFrom } from '../client-port-options.ts';
 import {

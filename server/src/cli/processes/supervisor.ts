@@ -12,12 +12,12 @@ import { addressOf } from '../../base/address.ts';
 import { present } from '../../base/assert.ts';
 import { OperatorPort } from '../../edge/monitoring/operator-port.ts';
 import { checkFolderFormat } from '../../lifecycle/folder-format.ts';
-import { StartError } from '../../node/recovery/start-error.ts';
 import { checkAddresses } from '../../node/system/check-addresses.ts';
 import { checkFolder } from '../../node/system/check-folder.ts';
 import { hostClock } from '../../node/system/clock.ts';
 import { HostDisk } from '../../node/system/disk.ts';
 import type { PinnedFolder } from '../../node/system/pinned-folder.ts';
+import { StartError } from '../../node/system/start-error.ts';
 import { listenEntries } from '../start-failure.ts';
 import {
   deleteFolder,

@@ -1,8 +1,8 @@
 import test from 'ava';
 import { DiskError } from '../../base/environment.ts';
 import { FormatError } from '../../base/format-error.ts';
-import { StartError } from '../../node/recovery/start-error.ts';
 import { LogDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
+import { StartError } from '../../node/system/start-error.ts';
 import { BackupError } from '../backup/backup-error.ts';
 import { explainStart } from '../start-failure.ts';
 

@@ -6,7 +6,7 @@ import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import type { SpaceId } from '../../base/ids.ts';
 import { accessPollMs } from '../../base/limits.ts';
-import { type Failure, isFailure, noMapLeader } from '../../node/router/failure.ts';
+import { type Failure, isFailure, noMapLeader } from '../../schema/failure.ts';
 import { Accounts, type QuotaMap } from './accounts.ts';
 import { type AdminTokens, hashOf } from './admin-tokens.ts';
 import { Caller } from './caller.ts';

@@ -3,7 +3,7 @@ import type { Clock } from '../../base/environment.ts';
 import type { SpaceId } from '../../base/ids.ts';
 import { budgetBytesMin } from '../../base/limits.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
-import { Account } from '../../node/router/user-account.ts';
+import { Account } from '../../node/calls/router/context/user-account.ts';
 import { covers, type Permissions } from './users-and-roles.ts';
 
 /**

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { StartError } from '../../node/recovery/start-error.ts';
+import { StartError } from '../../node/system/start-error.ts';
 
 /** Minimum length. Shorter tokens could be guessed. */
 const lengthMin = 20;

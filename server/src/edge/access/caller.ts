@@ -7,15 +7,15 @@ import { type Right, rights } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import { requestUserBytes } from '../../base/limits.ts';
 import { allNeeds } from '../../core/partition/jobs/wait-table.ts';
-import type { Failure } from '../../node/router/failure.ts';
-import { SessionOwner } from '../../node/router/kinds/session-owner.ts';
 import type {
   Request,
   RequestedChange,
   RequestedTransaction,
   SpaceRef,
-} from '../../node/router/request.ts';
-import type { Account } from '../../node/router/user-account.ts';
+} from '../../node/calls/router/context/request.ts';
+import type { Account } from '../../node/calls/router/context/user-account.ts';
+import { SessionOwner } from '../../node/calls/router/sessions/session-owner.ts';
+import type { Failure } from '../../schema/failure.ts';
 import type { Place } from '../../schema/gen/log.ts';
 import { hashOf } from './admin-tokens.ts';
 import { type MethodName, rules } from './method-rights.ts';

@@ -12,9 +12,9 @@ import {
   jwksCache,
   jwtVerify,
 } from 'jose';
-import { StartError } from '../../node/recovery/start-error.ts';
-import type { Failure } from '../../node/router/failure.ts';
 import { hostClock } from '../../node/system/clock.ts';
+import { StartError } from '../../node/system/start-error.ts';
+import type { Failure } from '../../schema/failure.ts';
 import type { KnownToken } from './users-and-roles.ts';
 
 /**

@@ -1,7 +1,7 @@
 /** Which roles, users and tokens are valid, and what each user can do in a space. */
 import { type Right, rightNames, rights } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { type Failure, invalid } from '../../node/router/failure.ts';
+import { type Failure, invalid } from '../../schema/failure.ts';
 
 /**
  * Maximum size of all roles and users, in bytes. Every change writes all of them to the log. This

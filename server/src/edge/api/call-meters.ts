@@ -4,8 +4,8 @@ import { errorRows, GrpcCode } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { Durations } from '../../base/durations.ts';
 import type { Clock } from '../../base/environment.ts';
-import { isFailure } from '../../node/router/failure.ts';
-import type { Answer } from '../../node/router/request.ts';
+import type { Answer } from '../../node/calls/router/context/request.ts';
+import { isFailure } from '../../schema/failure.ts';
 import type { MethodName } from '../access/method-rights.ts';
 
 /**

@@ -1,8 +1,9 @@
 /** Checks the templates of Notify and SearchHistory against named fields, which only leaders know. */
-import { fieldChecks, isMismatch } from '../../node/router/check-fields.ts';
-import { type Failure, isFailure } from '../../node/router/failure.ts';
-import type { SpaceRef } from '../../node/router/request.ts';
-import type { Router } from '../../node/router/router.ts';
+
+import type { SpaceRef } from '../../node/calls/router/context/request.ts';
+import { fieldChecks, isMismatch } from '../../node/calls/router/procedures/check-fields.ts';
+import type { Router } from '../../node/calls/router/router.ts';
+import { type Failure, isFailure } from '../../schema/failure.ts';
 
 /** Calls `done` with the mismatch, or with undefined, also if no leader answers. */
 export type CheckTemplate = (

@@ -7,14 +7,14 @@ import type { TLSSocket } from 'node:tls';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import { accessPollMs } from '../../base/limits.ts';
-import type { MutualTls } from '../../node/links/peer-credentials.ts';
-import type { Failure } from '../../node/router/failure.ts';
-import { localHost, nameCaller } from '../../node/system/socket-listeners.ts';
+import { localHost, nameCaller } from '../../node/network/connections/socket-listeners.ts';
+import type { MutualTls } from '../../node/network/tls/peer-credentials.ts';
 import {
   type CertificateProblem,
   certificateProblem,
   tlsServer,
-} from '../../node/tls/tls-server.ts';
+} from '../../node/network/tls/tls-server.ts';
+import type { Failure } from '../../schema/failure.ts';
 
 /**
  * The operating system tests a connection after this many ms without data. gRPC tests it more often,

@@ -11,7 +11,7 @@ import type {
   RequestedChange,
   RequestedTransaction,
   SpaceRef,
-} from '../../node/router/request.ts';
+} from '../../node/calls/router/context/request.ts';
 import type { FieldValue } from '../../schema/gen/log.ts';
 import {
   decodeCheck,

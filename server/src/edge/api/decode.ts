@@ -47,8 +47,8 @@ import {
   shortened,
   type TakeRequest,
   waitOfTransaction,
-} from '../../node/router/request.ts';
-import { textLengthMax } from '../../node/schedules/schedule.ts';
+} from '../../node/calls/router/context/request.ts';
+import { textLengthMax } from '../../node/calls/schedules/schedule.ts';
 import type { JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { describeRejection } from '../../schema/rejections.ts';
 import { decodeChecks, decodePlace } from './check-codec.ts';

@@ -4,7 +4,11 @@ import { durationOfMs, encodeValue, timestampOfMs, traceparentLength } from '@tu
 import type * as contract from '@tuplet/proto/contract';
 import { EndingCause, TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
-import type { ReaderSummary, Success, WaitQueueListing } from '../../node/router/request.ts';
+import type {
+  ReaderSummary,
+  Success,
+  WaitQueueListing,
+} from '../../node/calls/router/context/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
 import type { ListedWaiter } from '../../schema/gen/coordination.ts';
 import type { StepWait } from '../../schema/gen/log.ts';

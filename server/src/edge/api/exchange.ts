@@ -3,9 +3,14 @@ import * as contract from '@tuplet/proto/contract';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { CallId } from '../../base/ids.ts';
 import { holdPollMs } from '../../base/limits.ts';
-import { aborted, type Failure, isFailure } from '../../node/router/failure.ts';
-import type { Answer, AnswerListener, Delivery, Success } from '../../node/router/request.ts';
-import type { Router } from '../../node/router/router.ts';
+import type {
+  Answer,
+  AnswerListener,
+  Delivery,
+  Success,
+} from '../../node/calls/router/context/request.ts';
+import type { Router } from '../../node/calls/router/router.ts';
+import { aborted, type Failure, isFailure } from '../../schema/failure.ts';
 import type { Caller } from '../access/caller.ts';
 import { clientText, permittedRequestOf } from './authenticate.ts';
 import { type BatchCall, CallBatch } from './call-batch.ts';

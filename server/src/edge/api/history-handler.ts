@@ -13,10 +13,10 @@ import {
   StoredTag,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import type { HistoryPage, PageRequest } from '../../node/job-history/history-page.ts';
-import { queryFingerprint } from '../../node/router/cursors.ts';
-import { type Failure, isFailure } from '../../node/router/failure.ts';
-import type { RoutedSpace, SpaceDirectory } from '../../node/router/routing.ts';
+import type { HistoryPage, PageRequest } from '../../node/calls/history-page.ts';
+import { queryFingerprint } from '../../node/calls/router/context/cursors.ts';
+import type { RoutedSpace, SpaceDirectory } from '../../node/calls/router/context/routing.ts';
+import { type Failure, isFailure } from '../../schema/failure.ts';
 import type { HistoryQuery } from '../../schema/gen/coordination.ts';
 import type { FinishedJob, JobOutcome } from '../../schema/gen/results.ts';
 import { callerOf } from './authenticate.ts';

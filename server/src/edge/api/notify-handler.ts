@@ -13,13 +13,13 @@ import type {
   NotifyKind,
   NotifyMessage,
   NotifyStream,
-} from '../../node/notify/notify.ts';
+} from '../../node/calls/notify/notify.ts';
 import {
   type NotifyRequest,
   type NotifySources,
   openNotify,
-} from '../../node/notify/notify-start.ts';
-import { type Failure, isFailure } from '../../node/router/failure.ts';
+} from '../../node/calls/notify/notify-start.ts';
+import { type Failure, isFailure } from '../../schema/failure.ts';
 import type { TupleState } from '../../schema/gen/results.ts';
 import { callerOf } from './authenticate.ts';
 import type { CheckTemplate } from './check-template.ts';

@@ -3,10 +3,10 @@ import { groupsText } from '@tuplet/proto';
 import type { GroupId, PartitionId } from '../../base/ids.ts';
 import { groupMax } from '../../base/limits.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
-import type { PartitionHost } from '../../node/host/partition-host.ts';
-import { ReadBroken } from '../../node/peers/requests/group-reads.ts';
-import { type Failure, invalid } from '../../node/router/failure.ts';
+import { ReadBroken } from '../../node/network/requests/group-reads.ts';
+import type { PartitionHost } from '../../node/replicas/partition-host.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
+import { type Failure, invalid } from '../../schema/failure.ts';
 import type { AdminMethods } from './admin/admin.ts';
 import { RejectedError } from './rejected.ts';
 

@@ -1,7 +1,7 @@
 /** How the checks of requests reject one. */
 import { durationMsMax, type ErrorReason } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { type Failure, invalid } from '../../node/router/failure.ts';
+import { type Failure, invalid } from '../../schema/failure.ts';
 
 /** Thrown for a request with an invalid field, and caught where calls start. */
 export class RejectedError extends Error {

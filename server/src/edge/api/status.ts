@@ -11,8 +11,8 @@ import {
   statusOf as wireStatusOf,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import type { Failure } from '../../node/router/failure.ts';
-import { rejectedArgument } from '../../node/router/routing.ts';
+import { rejectedArgument } from '../../node/calls/router/context/routing.ts';
+import type { Failure } from '../../schema/failure.ts';
 import { encodePlace } from './check-codec.ts';
 import { RejectedError } from './rejected.ts';
 

@@ -3,9 +3,9 @@
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import { releaseRequestParts } from '@tuplet/proto/grpc-internals';
 import type { CallId } from '../../base/ids.ts';
-import { aborted, type Failure, isFailure } from '../../node/router/failure.ts';
-import type { Answer, Delivery, Request } from '../../node/router/request.ts';
-import type { Router } from '../../node/router/router.ts';
+import type { Answer, Delivery, Request } from '../../node/calls/router/context/request.ts';
+import type { Router } from '../../node/calls/router/router.ts';
+import { aborted, type Failure, isFailure } from '../../schema/failure.ts';
 import { callerOf, clientNameIn, clientText, permittedRequestOf } from './authenticate.ts';
 import type { RouterCall } from './decode.ts';
 import { replyOf } from './encode.ts';

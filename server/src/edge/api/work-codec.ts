@@ -8,8 +8,8 @@ import {
   type ToWorker,
   type WorkerOptions,
   workerJobsMax,
-} from '../../node/workers/messages.ts';
-import { rejectedEnd } from '../../node/workers/settlements.ts';
+} from '../../node/calls/workers/messages.ts';
+import { rejectedEnd } from '../../node/calls/workers/settlements.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import { claimOf, programOf, sessionLeaseOf, settleItemOf, textOf } from './decode.ts';
 import { claimKeyOf, positive, required } from './decode-fields.ts';

@@ -3,7 +3,7 @@ import { hash32 } from '@tuplet/proto';
 import type { PartitionId } from '../../base/ids.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import { bestBy } from '../../core/cluster/rendezvous.ts';
-import type { Move } from '../../node/workers/messages.ts';
+import type { Move } from '../../node/calls/workers/messages.ts';
 import { reject } from './rejected.ts';
 
 /** A move costs a connection and a session, so a stream gets its first offer after this many jobs. */

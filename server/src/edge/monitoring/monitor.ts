@@ -9,12 +9,12 @@ import { type GroupId, type NodeId, partitionOf, type SpaceId } from '../../base
 import { peerPollMs } from '../../base/limits.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { countMachines } from '../../core/cluster/machines.ts';
-import type { HostEvent } from '../../node/host/host-event.ts';
-import type { PartitionHost } from '../../node/host/partition-host.ts';
-import type { StatusDetails } from '../../node/peers/requests/handlers.ts';
-import { type NodeLoad, noLoad } from '../../node/peers/requests/node-status.ts';
-import type { Request } from '../../node/router/request.ts';
-import type { Router } from '../../node/router/router.ts';
+import type { Request } from '../../node/calls/router/context/request.ts';
+import type { Router } from '../../node/calls/router/router.ts';
+import type { StatusDetails } from '../../node/network/requests/handlers.ts';
+import { type NodeLoad, noLoad } from '../../node/network/requests/node-status.ts';
+import type { HostEvent } from '../../node/replicas/context/host-event.ts';
+import type { PartitionHost } from '../../node/replicas/partition-host.ts';
 import { busyMs } from '../../node/system/busy-time.ts';
 import type { MemoryLimit } from '../../node/system/memory-limit.ts';
 import type { NodeHealth, NodeStatus } from '../../schema/gen/coordination.ts';

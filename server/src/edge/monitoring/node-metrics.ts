@@ -2,9 +2,9 @@
 import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
-import type { PartitionHost } from '../../node/host/partition-host.ts';
+import type { PartitionHost } from '../../node/replicas/partition-host.ts';
 import type { MemoryLimit } from '../../node/system/memory-limit.ts';
-import { version } from '../../version.ts';
+import { version } from '../../node/system/version.ts';
 import { type CallMeter, codeNames } from '../api/call-meters.ts';
 import type { Gateway } from '../api/gateway.ts';
 import { type Alarms, alarmKinds } from './alarms.ts';

@@ -4,7 +4,7 @@ import { shortMessage } from '@tuplet/proto';
 import { prometheusContentType } from 'prom-client';
 import { addressOf } from '../../base/address.ts';
 import type { Clock } from '../../base/environment.ts';
-import { ConnectionLimit } from '../../node/links/connection-limit.ts';
+import { ConnectionLimit } from '../../node/network/connections/connection-limit.ts';
 import { type MetricFamily, metricsText } from './metric.ts';
 
 /**

@@ -3,8 +3,8 @@
 import { groupsText } from '@tuplet/proto';
 import type { GroupId } from '../../base/ids.ts';
 import { caughtUpEntriesMax } from '../../base/limits.ts';
-import type { Replica } from '../../node/groups/replica.ts';
-import type { PartitionHost } from '../../node/host/partition-host.ts';
+import type { PartitionHost } from '../../node/replicas/partition-host.ts';
+import type { Replica } from '../../node/replicas/raft-groups/replica.ts';
 import type { GroupStatus } from '../../schema/gen/coordination.ts';
 import type { Alarms } from './alarms.ts';
 import type { PeerWatch } from './peer-watch.ts';

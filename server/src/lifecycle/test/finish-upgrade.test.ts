@@ -1,6 +1,6 @@
 import test from 'ava';
 import { HandClock } from '../../../test/router/bench.ts';
-import type { MapPort } from '../../node/groups/map-port.ts';
+import type { MapPort } from '../../node/replicas/raft-groups/map-port.ts';
 import { finishUpgrade } from '../finish-upgrade.ts';
 
 const dayMs = 24 * 3_600_000;

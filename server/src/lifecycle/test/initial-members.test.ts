@@ -1,7 +1,7 @@
 import test from 'ava';
 import { dataFormat } from '../../base/format-error.ts';
 import type { NodeId } from '../../base/ids.ts';
-import { standingClock } from '../../node/groups/test/testing-groups.ts';
+import { standingClock } from '../../node/replicas/raft-groups/test/testing-groups.ts';
 import { levels } from '../../schema/levels.ts';
 import { Bootstrapper } from '../initial-members.ts';
 

@@ -9,7 +9,7 @@ import { HandClock, template, tuple } from '../../../test/router/bench.ts';
 import { present } from '../../base/assert.ts';
 import type { Disk, DiskFile } from '../../base/environment.ts';
 import type { NodeId } from '../../base/ids.ts';
-import { Router } from '../../node/router/router.ts';
+import { Router } from '../../node/calls/router/router.ts';
 import { MemoryDisk } from '../../node/system/memory-disk.ts';
 import { writeNodeIdentity } from '../identity.ts';
 import { startNode } from '../node.ts';

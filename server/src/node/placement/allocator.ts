@@ -9,8 +9,8 @@ import { type LeaderMove, nextLeaderMove } from '../../core/cluster/plan-leaders
 import { nextMove } from '../../core/cluster/plan-replica-moves.ts';
 import { Room, type RoomReports } from '../../core/cluster/room.ts';
 import type { MapCommand, NodeRecord } from '../../schema/gen/map.ts';
-import type { MapPort } from '../groups/map-port.ts';
-import type { AskRoom } from '../peers/requests/room-check.ts';
+import type { AskRoom } from '../network/requests/room-check.ts';
+import type { MapPort } from '../replicas/raft-groups/map-port.ts';
 import { BlockedMoves } from './blocked-moves.ts';
 import type { LoadWatch } from './load-watch.ts';
 

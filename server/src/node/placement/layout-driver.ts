@@ -9,8 +9,8 @@ import type { PartitionId } from '../../base/ids.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import type { Cut, EndChangeCommand, PendingChange, Removal } from '../../schema/gen/map.ts';
-import type { MapPort } from '../groups/map-port.ts';
-import type { PartitionHost } from '../host/partition-host.ts';
+import type { PartitionHost } from '../replicas/partition-host.ts';
+import type { MapPort } from '../replicas/raft-groups/map-port.ts';
 
 /** How often a step is repeated, in ms. */
 const retryMs = 100;

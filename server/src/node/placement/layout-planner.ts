@@ -5,8 +5,8 @@ import { cutText } from '../../core/cluster/cut-text.ts';
 import { mergeCandidates } from '../../core/cluster/plan-merges.ts';
 import { type SplitCandidate, splitCandidates } from '../../core/cluster/plan-splits.ts';
 import type { Split } from '../../schema/gen/map.ts';
-import type { MapPort } from '../groups/map-port.ts';
-import type { PeerTransport } from '../peers/peer-transport.ts';
+import type { PeerTransport } from '../network/peer-transport.ts';
+import type { MapPort } from '../replicas/raft-groups/map-port.ts';
 import type { LoadWatch } from './load-watch.ts';
 
 /** Pause before the same partition is asked again for the same reason, in ms. Each attempt can delay its calls. */

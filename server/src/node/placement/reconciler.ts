@@ -5,9 +5,9 @@ import { isMoving, mapGroup } from '../../core/cluster/placements.ts';
 import { type ChangeStep, StepKind, Transition } from '../../core/raft/change.ts';
 import { noBytes } from '../../core/raft/message.ts';
 import type { GroupPlacement, PlacedCommand } from '../../schema/gen/map.ts';
-import type { MapPort } from '../groups/map-port.ts';
-import type { Replica } from '../groups/replica.ts';
-import type { PartitionHost } from '../host/partition-host.ts';
+import type { PartitionHost } from '../replicas/partition-host.ts';
+import type { MapPort } from '../replicas/raft-groups/map-port.ts';
+import type { Replica } from '../replicas/raft-groups/replica.ts';
 
 /** How often a node checks the groups whose replicas are being moved, in ms. */
 const placementPollMs = 100;

@@ -4,10 +4,10 @@ import type { Cancel } from '../../base/environment.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { spreadPrefix } from '../../core/cluster/plan-merges.ts';
 import type { MapCommand, Split } from '../../schema/gen/map.ts';
-import type { PeerTransport } from '../peers/peer-transport.ts';
-import type { Arranged, Arranger } from '../router/kinds/arrange-call.ts';
-import type { Partitions } from '../router/router.ts';
-import { RoutedSpace } from '../router/routing.ts';
+import { RoutedSpace } from '../calls/router/context/routing.ts';
+import type { Arranged, Arranger } from '../calls/router/definitions/arrange-call.ts';
+import type { Partitions } from '../network/partitions.ts';
+import type { PeerTransport } from '../network/peer-transport.ts';
 
 /** A test server spreads a tag over this many partitions. */
 const spreadPartitions = 3;

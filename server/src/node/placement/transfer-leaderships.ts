@@ -2,7 +2,7 @@
 import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import type { GroupId } from '../../base/ids.ts';
-import type { PartitionHost } from '../host/partition-host.ts';
+import type { PartitionHost } from '../replicas/partition-host.ts';
 
 /** How often a node checks whether the new leaders have taken over, in ms. */
 const handedPollMs = 20;

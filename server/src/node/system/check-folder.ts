@@ -1,6 +1,6 @@
 import { readdir } from 'node:fs/promises';
-import { StartError } from '../recovery/start-error.ts';
 import { diskErrorOf } from './disk.ts';
+import { StartError } from './start-error.ts';
 
 /**
  * Files of this server, and files that file systems and administrators create in the root of an

@@ -9,12 +9,12 @@ import {
   type DiskErrorKind,
   type DiskFile,
 } from '../../base/environment.ts';
-import { StartError } from '../recovery/start-error.ts';
 import { keepSpareFile, openNow, whenFileIsFree } from './file-limit.ts';
 import { pooledLibcFunction } from './libc.ts';
 import { type FolderLock, lockFolder } from './lock.ts';
 import { fileMode, makeFolders, syncFolder } from './make-folders.ts';
 import { PinnedFolder, replaced, whatIsAt } from './pinned-folder.ts';
+import { StartError } from './start-error.ts';
 
 const kinds: Readonly<Record<string, DiskErrorKind>> = {
   ENOSPC: 'full',

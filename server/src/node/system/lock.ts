@@ -10,10 +10,10 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { getSystemErrorName } from 'node:util';
 import { type Cancel, DiskError } from '../../base/environment.ts';
-import { StartError } from '../recovery/start-error.ts';
 import { libcFunction } from './libc.ts';
 import { fileMode } from './make-folders.ts';
 import { whatIsAt } from './pinned-folder.ts';
+import { StartError } from './start-error.ts';
 
 const openFlags = fs.constants.O_RDWR | fs.constants.O_CREAT;
 /** LOCK_EX | LOCK_NB, on Linux, macOS and the BSDs. */

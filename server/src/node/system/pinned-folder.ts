@@ -2,7 +2,7 @@
 import { closeSync, constants, fstatSync, openSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { DiskError } from '../../base/environment.ts';
-import { StartError } from '../recovery/start-error.ts';
+import { StartError } from './start-error.ts';
 
 export class PinnedFolder {
   /** The path that the user knows. */

@@ -23,7 +23,7 @@ import { SnapshotCut } from '../../../core/partition/snapshot/snapshot.ts';
 import { stateHashOf } from '../../../core/partition/snapshot/state-hash.ts';
 import { away, loadState, op, other } from '../../../core/partition/test/testing-driver.ts';
 import { Entry, EntryKind } from '../../../core/raft/message.ts';
-import { bootstrapTerm, bootstrapWrite, lone } from '../../../node/recovery/bootstrap.ts';
+import { bootstrapTerm, bootstrapWrite, lone } from '../../../node/replicas/recovery/bootstrap.ts';
 import type { LogWrite } from '../../../node/storage/entry.ts';
 import { Storage } from '../../../node/storage/storage.ts';
 import { hostClock } from '../../../node/system/clock.ts';

@@ -17,7 +17,7 @@ import type { GridParts } from './definitions.ts';
 const any: MatcherSpec = { kind: 'any' };
 const cron: MatcherSpec = { kind: 'formal', formal: Kind.STRING };
 const nextRun: MatcherSpec = { kind: 'formal', formal: Kind.TIMESTAMP };
-/** The schedules that wait for the next time of a cron expression. node/schedules/schedules.ts lists their fields. */
+/** The schedules that wait for the next time of a cron expression. node/calls/schedule-runner.ts lists their fields. */
 const cronSchedules = compileTemplate(
   encodeTemplate([
     { matchers: [{ kind: 'actual', value: scheduleTag }, any, any, cron, any, any, nextRun] },

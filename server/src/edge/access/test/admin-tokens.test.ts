@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
-import { StartError } from '../../../node/recovery/start-error.ts';
+import { StartError } from '../../../node/system/start-error.ts';
 import { AdminTokens, hashOf } from '../admin-tokens.ts';
 
 test('a file without a valid admin token is rejected, and later does not replace the token', (t) => {

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { exportJWK, generateKeyPair, type JWK, type JWTPayload, SignJWT } from 'jose';
-import { isFailure } from '../../../node/router/failure.ts';
+import { isFailure } from '../../../schema/failure.ts';
 import { JsonWebTokens } from '../json-web-tokens.ts';
 
 interface Signer {

@@ -2,7 +2,7 @@
  * AdminService methods that stream their answer: the data for backups, and the diagnostics of a
  * node.
  */
-import type { PeerTransport } from '../../../node/peers/peer-transport.ts';
+import type { PeerTransport } from '../../../node/network/peer-transport.ts';
 import { type ReadGroupPorts, readGroupMethod } from '../read-group.ts';
 import { RejectedError } from '../rejected.ts';
 import type { AdminMethods } from './admin.ts';

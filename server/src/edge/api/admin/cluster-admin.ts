@@ -19,9 +19,9 @@ import {
   numberProblem,
   reachableProblem,
 } from '../../../core/cluster/nodes.ts';
-import type { PeerTransport } from '../../../node/peers/peer-transport.ts';
-import { noDetails, type StatusDetails } from '../../../node/peers/requests/handlers.ts';
-import { type Failure, invalid, isFailure } from '../../../node/router/failure.ts';
+import type { PeerTransport } from '../../../node/network/peer-transport.ts';
+import { noDetails, type StatusDetails } from '../../../node/network/requests/handlers.ts';
+import { type Failure, invalid, isFailure } from '../../../schema/failure.ts';
 import type { Full, NodeStatus, SpaceLoad } from '../../../schema/gen/coordination.ts';
 import type {
   GroupPlacement,

@@ -1,9 +1,9 @@
 /** Reads and changes the cluster map, and converts rejected changes into errors for the caller. */
 
 import type { ErrorReason } from '@tuplet/proto';
-import type { MapPort } from '../../../node/groups/map-port.ts';
-import { type Failure, invalid, noMapLeader } from '../../../node/router/failure.ts';
-import type { SpaceDirectory } from '../../../node/router/routing.ts';
+import type { SpaceDirectory } from '../../../node/calls/router/context/routing.ts';
+import type { MapPort } from '../../../node/replicas/raft-groups/map-port.ts';
+import { type Failure, invalid, noMapLeader } from '../../../schema/failure.ts';
 import type { MapOutcome, MapProblem } from '../../../schema/gen/coordination.ts';
 import { RejectedError } from '../rejected.ts';
 

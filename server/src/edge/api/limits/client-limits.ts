@@ -1,7 +1,7 @@
 import type { SessionId } from '../../../base/ids.ts';
-import type { Failure } from '../../../node/router/failure.ts';
-import type { AnswerListener, Request } from '../../../node/router/request.ts';
-import type { Account } from '../../../node/router/user-account.ts';
+import type { AnswerListener, Request } from '../../../node/calls/router/context/request.ts';
+import type { Account } from '../../../node/calls/router/context/user-account.ts';
+import type { Failure } from '../../../schema/failure.ts';
 import type { Caller } from '../../access/caller.ts';
 import { RejectedError } from '../rejected.ts';
 

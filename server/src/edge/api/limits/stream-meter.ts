@@ -6,9 +6,9 @@ import type { ServerHttp2Stream } from 'node:http2';
 import type { Metadata } from '@grpc/grpc-js';
 import { http2Stream, takeOverReading } from '@tuplet/proto/grpc-internals';
 import { grpcMessageBytesMax } from '../../../base/limits.ts';
-import type { GrpcCall } from '../../../node/links/raw-grpc-calls.ts';
-import type { Failure } from '../../../node/router/failure.ts';
-import type { Account, Use } from '../../../node/router/user-account.ts';
+import type { Account, Use } from '../../../node/calls/router/context/user-account.ts';
+import type { GrpcCall } from '../../../node/network/connections/raw-grpc-calls.ts';
+import type { Failure } from '../../../schema/failure.ts';
 
 /**
  * What an open stream counts without its headers and messages, in bytes. It needs only 20 KiB. Counting

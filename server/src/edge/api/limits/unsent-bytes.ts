@@ -1,5 +1,5 @@
-import type { Failure } from '../../../node/router/failure.ts';
-import type { Account, Priority } from '../../../node/router/user-account.ts';
+import type { Account, Priority } from '../../../node/calls/router/context/user-account.ts';
+import type { Failure } from '../../../schema/failure.ts';
 import type { Caller } from '../../access/caller.ts';
 
 /** Replies up to this size fit even if the user has no room, in bytes. So jobs can still be completed. */

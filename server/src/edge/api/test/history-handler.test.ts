@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { SearchHistoryRequest } from '@tuplet/proto/contract';
 import test from 'ava';
-import type { HistoryPage, PageRequest } from '../../../node/job-history/history-page.ts';
+import type { HistoryPage, PageRequest } from '../../../node/calls/history-page.ts';
 import { historyHandler } from '../history-handler.ts';
 import { UnsentBytes } from '../limits/unsent-bytes.ts';
 

@@ -10,7 +10,7 @@ import { any, HandClock, RouterBench, template, tuple } from '../../../../test/r
 import { readNext } from '../../../core/partition/notify-listing.ts';
 import { Driver, home, tuple as newTuple } from '../../../core/partition/test/testing-driver.ts';
 import { beforeAllEvents } from '../../../core/partition/test/testing-events.ts';
-import type { EventReader } from '../../../node/notify/event-sources.ts';
+import type { EventReader } from '../../../node/network/event-sources/event-sources.ts';
 import { UnsentBytes } from '../limits/unsent-bytes.ts';
 import { notifyHandler } from '../notify-handler.ts';
 

@@ -4,7 +4,7 @@ import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
 import type { NodeId, PartitionId, Term } from '../../../base/ids.ts';
 import type { ClusterView, PartitionLeader } from '../../../core/cluster/cluster-view.ts';
-import type { Router } from '../../../node/router/router.ts';
+import type { Router } from '../../../node/calls/router/router.ts';
 import { Exchange, type ExchangeStream } from '../exchange.ts';
 import { TopologyFeed } from '../topology.ts';
 

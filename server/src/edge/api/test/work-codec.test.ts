@@ -1,6 +1,6 @@
 import { Report, WorkRequest } from '@tuplet/proto/contract';
 import test from 'ava';
-import { workerJobsMax } from '../../../node/workers/messages.ts';
+import { workerJobsMax } from '../../../node/calls/workers/messages.ts';
 import { decodeReport, decodeRunning } from '../work-codec.ts';
 
 test('a worker can name as many jobs as it can have [14.3]', (t) => {

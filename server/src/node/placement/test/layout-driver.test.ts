@@ -4,7 +4,7 @@ import { present } from '../../../base/assert.ts';
 import type { LogIndex, PartitionId, Slot, Term } from '../../../base/ids.ts';
 import { PlannedCluster } from '../../../core/cluster/test/testing-placement.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
-import type { MapPort } from '../../groups/map-port.ts';
+import type { MapPort } from '../../replicas/raft-groups/map-port.ts';
 import { LayoutDriver } from '../layout-driver.ts';
 
 test('a split is published only when its child has a leader [6.17]', (t) => {

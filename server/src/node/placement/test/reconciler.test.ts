@@ -7,7 +7,7 @@ import { configurationOf } from '../../../core/raft/configuration.ts';
 import { ProgressState } from '../../../core/raft/progress.ts';
 import type { MapOutcome } from '../../../schema/gen/coordination.ts';
 import type { MapCommand } from '../../../schema/gen/map.ts';
-import type { Replica } from '../../groups/replica.ts';
+import type { Replica } from '../../replicas/raft-groups/replica.ts';
 import { type ReconciledHost, Reconciler } from '../reconciler.ts';
 
 const p1 = 1 as PartitionId;

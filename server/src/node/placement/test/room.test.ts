@@ -6,7 +6,7 @@ import type { RoomReport } from '../../../core/cluster/room.ts';
 import { PlannedCluster } from '../../../core/cluster/test/testing-placement.ts';
 import type { MapOutcome } from '../../../schema/gen/coordination.ts';
 import type { MapCommand, NodeState } from '../../../schema/gen/map.ts';
-import { type AskRoom, withRoomCheck } from '../../peers/requests/room-check.ts';
+import { type AskRoom, withRoomCheck } from '../../network/requests/room-check.ts';
 import { Allocator } from '../allocator.ts';
 
 const replicaBytes = 10e6;

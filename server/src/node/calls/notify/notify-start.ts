@@ -1,0 +1,382 @@
+/**
+ * Finds the position where a notify stream starts (semantics 8.3): now, with all present tuples, or
+ * after a cursor and the events that the client has received since then.
+ */
+
+import { groupBy } from '../../../base/group-by.ts';
+import type { LogIndex, PartitionId } from '../../../base/ids.ts';
+import { notifyMessageBytes } from '../../../base/limits.ts';
+import { ancestry, type Lineage } from '../../../core/cluster/lineage.ts';
+import { allListed, beginsAtMerge } from '../../../core/partition/notify-listing.ts';
+import { type Failure, invalid, isFailure } from '../../../schema/failure.ts';
+import type { Split } from '../../../schema/gen/map.ts';
+import type { EventPlace } from '../../../schema/gen/results.ts';
+import type {
+  EventReader,
+  EventSources,
+  EventsBounds,
+} from '../../network/event-sources/event-sources.ts';
+import { cursorInvalid, queryFingerprint } from '../router/context/cursors.ts';
+import type { SpaceRef } from '../router/context/request.ts';
+import type { SpaceDirectory } from '../router/context/routing.ts';
+import { decodeCursor, isLost, type Place, type Starts } from './cursor.ts';
+import {
+  catchingUp,
+  cursorCompacted,
+  eventsUnavailable,
+  type NotifyKind,
+  NotifyStream,
+  type Wanted,
+} from './notify.ts';
+import { placeAtBirth, Relatives } from './relatives.ts';
+
+/** The request that opens a stream. */
+export interface NotifyRequest {
+  readonly space: SpaceRef;
+  /** Undefined for all tuples. */
+  readonly template: Uint8Array | undefined;
+  /** Empty for all kinds. */
+  readonly kinds: ReadonlySet<NotifyKind>;
+  /**
+   * Undefined to start now. `oldest`: with the oldest events that are kept. `all`: with all present
+   * tuples.
+   */
+  readonly cursor: Uint8Array | 'oldest' | 'all' | undefined;
+  readonly present: Wanted;
+  /** Whether the stream reports when it has caught up (semantics 8.16). */
+  readonly sync?: boolean;
+  /** Why the client must not read tuples. Undefined: it may. */
+  readonly unreadable: Failure | undefined;
+  /**
+   * Events that the client has received after the cursor. Only the latest of each partition counts.
+   */
+  readonly seen: readonly {
+    readonly partition: number;
+    readonly place: Omit<Place, 'layout' | 'sides'>;
+  }[];
+}
+
+/** What the client has received from a partition. See `NotifyRequest.cursor`. */
+type After = Place | 'oldest' | 'all' | undefined;
+
+type StartPositions = ReadonlyMap<PartitionId, After>;
+
+const cursorOfOtherCopy: Failure = {
+  reason: 'CURSOR_COMPACTED',
+  message:
+    'the data folder does not have the events before the cursor; it may have been restored from a copy',
+};
+
+interface Start {
+  readonly partition: PartitionId;
+  readonly place: Place;
+  /** The partition's newest event. */
+  readonly last: EventPlace;
+  readonly eventLog: EventReader;
+}
+
+export interface NotifySources {
+  readonly spaces: SpaceDirectory;
+  readonly eventSources: EventSources;
+  /** Undefined in a cluster, and in memory. */
+  readonly starts?: Starts | undefined;
+}
+
+/**
+ * Opens a stream, or fails. Calls `answer` once, possibly before this returns. Until the stream is
+ * closed, `wake` is called when there may be new events.
+ */
+export function openNotify(
+  sources: NotifySources,
+  request: NotifyRequest,
+  wake: () => void,
+  opened: (outcome: NotifyStream | Failure) => void,
+): void {
+  const { spaces, eventSources } = sources;
+  const space = spaces.resolve(request.space);
+  if (isFailure(space)) {
+    opened(space);
+    return;
+  }
+  const target =
+    request.template === undefined
+      ? { template: undefined, partitions: space.everywhere() }
+      : space.target(request.template, 'template', true);
+  if (isFailure(target)) {
+    opened(target);
+    return;
+  }
+  const { template, partitions } = target;
+  const { kinds, present } = request;
+  const fingerprint = queryFingerprint(space, template, {
+    ...present,
+    states: [...present.states].sort(),
+    kinds: [...kinds].sort(),
+  });
+  const { lineage } = space;
+  const splits = withUndone(lineage);
+  // A cursor has only the children that the stream would open at their splits.
+  const mayMatch = (partition: PartitionId): boolean =>
+    ancestry(splits, partition).every(({ cut }) => space.mayMove(cut, template));
+  const places = placesOf(
+    request,
+    { fingerprint, starts: sources.starts },
+    lineage,
+    partitions.filter(mayMatch),
+    mayMatch,
+  );
+  if (isFailure(places)) {
+    opened(places);
+    return;
+  }
+  const rejection = rejectionOf(request, places);
+  if (rejection !== undefined) {
+    opened(rejection);
+    return;
+  }
+  const woken = new Set<PartitionId>();
+  const wakeFor = (partition: PartitionId): void => {
+    woken.add(partition);
+    wake();
+  };
+  // All partitions share the buffer of one stream, so that a slow client does not cost a buffer for
+  // each.
+  const pageBytes = Math.floor(notifyMessageBytes / places.size);
+  const open = (partition: PartitionId): EventReader =>
+    eventSources.open(partition, () => wakeFor(partition), pageBytes, space.id);
+  const relatives = new Relatives(space, template, open);
+  const unknown = [...places].find(
+    ([, place]) => typeof place === 'object' && !relatives.knowsSides(place),
+  );
+  if (unknown !== undefined) {
+    opened(cursorCompacted(unknown[0]));
+    return;
+  }
+  const origin = { fingerprint, start: sources.starts?.[0].id };
+  const parts = { space: space.id, origin, template, kinds, present, woken, relatives };
+  // The stream finds some of these partitions only later, at their splits and merges.
+  const parents = partitions.flatMap((each) => ancestry(splits, each).map(({ parent }) => parent));
+  const synced = request.sync ? [...places.keys(), ...parents, ...partitions.filter(mayMatch)] : [];
+  findEnds(open, synced, lineage, (ends) => {
+    if (isFailure(ends)) return opened(ends);
+    openEventSources(open, { places, follows: present.follows, lineage }, (starts) => {
+      if (isFailure(starts)) return opened(starts);
+      const first = request.cursor === 'oldest' ? parentsFirst(starts, splits) : starts;
+      const read = request.sync ? first.map(withEmptyListing) : first;
+      opened(new NotifyStream(eventSources, { ...parts, ends, places: read }));
+    });
+  });
+}
+
+function rejectionOf(request: NotifyRequest, places: StartPositions): Failure | undefined {
+  if ([...places.values()].some(isListing)) return request.unreadable;
+  if (request.present.follows) return request.sync ? request.unreadable : undefined;
+  const message = 'present tuples only come if the stream begins with all';
+  return invalid('REQUEST_INVALID', 'kinds', message);
+}
+
+/** Asks the leaders of these partitions for their last revisions. */
+function findEnds(
+  open: (partition: PartitionId) => EventReader,
+  partitions: readonly PartitionId[],
+  lineage: Lineage,
+  found: (ends: ReadonlyMap<PartitionId, LogIndex> | Failure) => void,
+): void {
+  const places = new Map(partitions.map((each) => [each, undefined]));
+  if (places.size === 0) found(new Map());
+  else
+    openEventSources(open, { places, follows: true, lineage }, (starts) => {
+      if (isFailure(starts)) return found(starts);
+      for (const { eventLog } of starts) eventLog.close();
+      found(new Map(starts.map(({ partition, last }) => [partition, last.revision])));
+    });
+}
+
+function withEmptyListing(start: Start): Start {
+  const listed = Math.min(start.place.listed, catchingUp);
+  return { ...start, place: { ...start.place, listed } };
+}
+
+function isListing(after: After): boolean {
+  return after === 'all' || (typeof after === 'object' && after.listed !== allListed);
+}
+
+/** The splits whose children still have events, the oldest first. */
+function withUndone({ splits, merges }: Lineage): readonly Split[] {
+  const undone = merges.flatMap(({ split, removal }) => (removal ? [] : split));
+  return [...splits, ...undone].sort((one, other) => one.layout - other.layout);
+}
+
+/** `partitions` can have matches now. */
+function placesOf(
+  request: NotifyRequest,
+  { fingerprint, starts }: { readonly fingerprint: string; readonly starts: Starts | undefined },
+  lineage: Lineage,
+  partitions: readonly PartitionId[],
+  mayMatch: (partition: PartitionId) => boolean,
+): StartPositions | Failure {
+  const { cursor: given } = request;
+  const lines = partitions.map((each) => [
+    ...ancestry(lineage.splits, each).map(({ parent }) => parent),
+    each,
+  ]);
+  if (given === undefined || given === 'all')
+    return new Map(connected(lines).map((each) => [each, given]));
+  if (given === 'oldest') {
+    // The oldest events of a key can be in a partition that it has left.
+    const line = lines.flat();
+    const closed = lineage.groups.filter(
+      (each) =>
+        !lineage.partitions.includes(each) && mayMatch(each) && line.includes(lineage.heirOf(each)),
+    );
+    return new Map([...line, ...closed].map((each) => [each, given]));
+  }
+  const cursor = decodeCursor(given);
+  if (cursor?.fingerprint !== fingerprint || cursor.places.size === 0) return cursorInvalid;
+  // Y10: the stream finds all other partitions at their splits and merges.
+  const places = new Map(cursor.places);
+  for (const [partition, { layout }] of places) {
+    // The cursor can come from a node with a newer map.
+    if (lineage.groups.includes(partition) || layout > lineage.layout) continue;
+    return lineage.knows(partition) ? cursorCompacted(partition) : cursorInvalid;
+  }
+  return (
+    withSeen(request, places) ??
+    (isLost({ ...cursor, places }, starts) ? cursorOfOtherCopy : places)
+  );
+}
+
+/**
+ * The last partitions of these lines of descent, and those that lie between them. A parent waits only for its child at a
+ * merge, so a gap could let it overtake a grandchild.
+ */
+function connected(lines: readonly (readonly PartitionId[])[]): PartitionId[] {
+  return [...groupBy(lines, ([root]) => root).values()].flatMap((family) => {
+    const [first = []] = family;
+    const shared = first.findLastIndex((each, at) => family.every((line) => line[at] === each));
+    return family.flatMap((line) => line.slice(shared));
+  });
+}
+
+/** Moves the positions to the latest events that the client has received. */
+function withSeen(request: NotifyRequest, places: Map<PartitionId, Place>): Failure | undefined {
+  for (const [position, { partition, place }] of request.seen.entries()) {
+    const at = places.get(partition as PartitionId);
+    if (at === undefined) {
+      const message = `no tuple in partition ${partition} can match the template`;
+      return invalid('REQUEST_INVALID', `seen[${position}].partition`, message);
+    }
+    const listed = at.listed === allListed ? allListed : place.listed;
+    if (isBefore(at, place) || at.listed < listed)
+      places.set(partition as PartitionId, { ...at, ...place, listed });
+  }
+  return undefined;
+}
+
+/**
+ * Opens the event logs of all partitions. Fails if one of them cannot be read from its position.
+ */
+function openEventSources(
+  open: (partition: PartitionId) => EventReader,
+  {
+    places,
+    follows,
+    lineage,
+  }: {
+    readonly places: StartPositions;
+    readonly follows: boolean;
+    readonly lineage: Lineage;
+  },
+  opened: (starts: readonly Start[] | Failure) => void,
+): void {
+  const readers = [...places].map(([partition, after]) => ({
+    partition,
+    after,
+    eventLog: open(partition),
+  }));
+  const starts: Start[] = [];
+  let isOver = false;
+  const fail = (failure: Failure): void => {
+    isOver = true;
+    for (const { eventLog } of readers) eventLog.close();
+    opened(failure);
+  };
+  for (const { partition, after, eventLog } of readers) {
+    // An earlier partition may already have failed the stream.
+    if (isOver) return;
+    const seen = typeof after === 'object' && needsEvents(after, follows) ? after : undefined;
+    eventLog.bounds(seen, (bounds) => {
+      if (isOver) return;
+      if (bounds === undefined) {
+        fail(eventsUnavailable(partition));
+        return;
+      }
+      const place = startOf(partition, { after, seen, layout: lineage.layout }, bounds);
+      if (isFailure(place)) fail(place);
+      else starts.push({ partition, place, last: bounds.last, eventLog });
+      if (starts.length === readers.length) opened(starts);
+    });
+  }
+}
+
+/**
+ * Y10: a stream of the oldest events opens a child only at its split. But if the child has already removed events,
+ * the parent begins after that split, so that the events of a key have no gap. Closes the logs that must wait.
+ */
+function parentsFirst(starts: readonly Start[], splits: readonly Split[]): Start[] {
+  const open = new Map(starts.map((start) => [start.partition, start]));
+  for (const split of splits.toReversed()) {
+    const { parent, child, revision, layout } = split;
+    const [before, after] = [open.get(parent), open.get(child)];
+    if (before === undefined || after === undefined || before.place.layout > layout) continue;
+    if (
+      after.place.revision === placeAtBirth(split, after.place).revision &&
+      after.place.layout === 0
+    )
+      continue;
+    const atSplit = before.last.revision < revision ? before.last : { revision, position: 0 };
+    const from = isBefore(before.place, atSplit) ? atSplit : before.place;
+    open.set(parent, { ...before, place: { ...from, listed: allListed, layout } });
+  }
+  for (const { parent, child, layout } of splits) {
+    if (layout <= (open.get(parent)?.place.layout ?? 0)) continue;
+    open.get(child)?.eventLog.close();
+    open.delete(child);
+  }
+  return [...open.values()];
+}
+
+/** A stream that has sent no tuple of a partition, or that sends only tuples, skips old events. */
+function needsEvents(place: Place, follows: boolean): boolean {
+  return follows && place.listed > 0 && !beginsAtMerge(place);
+}
+
+/** `seen`: the position from which the stream needs all events. */
+function startOf(
+  partition: PartitionId,
+  {
+    after,
+    seen,
+    layout,
+  }: { readonly after: After; readonly seen: Place | undefined; readonly layout: number },
+  { cut, last }: EventsBounds,
+): Place | Failure {
+  if (after === 'oldest') return { ...cut, listed: allListed, layout: 0 };
+  if (typeof after !== 'object')
+    return { ...last, listed: after === 'all' ? 0 : allListed, layout };
+  if (seen === undefined) return beginsAtMerge(after) ? after : { ...after, ...last };
+  if (isBefore(seen, cut)) return cursorCompacted(partition);
+  // The client has seen events that this event log has lost. Fail, because the stream would skip
+  // the new events that take their place.
+  if (isBefore(last, seen)) return cursorLost(partition);
+  return seen;
+}
+
+function isBefore(a: EventPlace, b: EventPlace): boolean {
+  return a.revision < b.revision || (a.revision === b.revision && a.position < b.position);
+}
+
+function cursorLost(partition: PartitionId): Failure {
+  const message = `partition ${partition} has lost events that came before the cursor`;
+  return { reason: 'CURSOR_COMPACTED', message, partition };
+}

@@ -1,0 +1,51 @@
+import test from 'ava';
+import fc from 'fast-check';
+import type { Call } from '../context/call.ts';
+import { noWait, type OpenCall, OpenCalls } from '../open-calls.ts';
+
+function open(number: number): Parameters<OpenCalls['add']>[0] {
+  return {
+    number,
+    call: {} as Call,
+    listener: () => undefined,
+    tag: 0,
+    wireNumber: number,
+    layout: 1,
+    request: { kind: 'read' } as OpenCall['request'],
+    beganMs: 0,
+    bytes: 0,
+    account: undefined,
+    accountBytes: 0,
+    use: 'waits',
+    waitEndMs: noWait,
+    isCancelled: false,
+    ending: undefined,
+    previous: undefined,
+    next: undefined,
+  };
+}
+
+test('open calls are listed in the order in which they began, in whatever order they end', (t) => {
+  const ends = fc.array(fc.option(fc.nat(20), { nil: undefined }), { maxLength: 100 });
+  fc.assert(
+    fc.property(ends, (steps) => {
+      const calls = new OpenCalls();
+      const model = new Set<number>();
+      for (const [number, ended] of steps.entries()) {
+        if (ended === undefined) {
+          calls.add(open(number));
+          model.add(number);
+          continue;
+        }
+        const call = calls.get(ended);
+        t.is(call !== undefined, model.delete(ended));
+        if (call === undefined) continue;
+        calls.delete(call);
+        // A second delete does nothing.
+        calls.delete(call);
+      }
+      t.deepEqual(calls.numbers(), [...model]);
+      t.is(calls.size, model.size);
+    }),
+  );
+});
