@@ -78,7 +78,7 @@ async function addServer(manifest, out) {
   });
   manifest.exports['./node-thread'] = './lib/node-thread.mjs';
   const copy = (from, to) => fs.cpSync(join(root, from), join(out, to), { recursive: true });
-  copy('client/tools/dist/src/console/page', 'lib/page');
+  copy('server/dist/src/cli/console/page', 'lib/page');
   copy('node_modules/grpc-health-check/proto/health', 'lib/proto/health');
   const page = { files: [], libraries: ['node_modules/preact', 'node_modules/uplot'] };
   return [await bundlePrograms(), await bundleKoffi(), page];

@@ -4,7 +4,8 @@ import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { limits } from '@tuplet/proto';
 import { Admin } from './admin/admin.ts';
-import { failed, thrown } from './calls/caller.ts';
+import { failed, thrown } from './base/caller.ts';
+import { checked, TupletError } from './base/error.ts';
 import {
   type Checks,
   checkedFunction,
@@ -13,15 +14,12 @@ import {
   checkFlag,
   checkOptions,
   rejectOption,
-} from './calls/options.ts';
-import { checked } from './calls/request-fields.ts';
+} from './base/options.ts';
 import { SpaceAddress } from './calls/space-address.ts';
-import type { SpaceHost } from './calls/space-calls.ts';
+import type { NotifyHost, SpaceHost } from './calls/space-calls.ts';
 import { Engine } from './engine/engine.ts';
 import type { EngineClock } from './engine/environment.ts';
 import type { Operation } from './engine/operation.ts';
-import { TupletError } from './error.ts';
-import type { NotifyHost } from './events/notify.ts';
 import { defaultUrl, type Location, locationOf, serversOf } from './grpc/address.ts';
 import type { CallEvents } from './grpc/call.ts';
 import { nodeClock, random, unrefClock } from './grpc/clock.ts';

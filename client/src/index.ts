@@ -5,6 +5,7 @@
  * @module @tuplet/client
  */
 export { Float, Timestamp } from '@tuplet/proto';
+export { type Code, type Reason, TupletError } from './base/error.ts';
 export type {
   CallOptions,
   ClaimOptions,
@@ -13,11 +14,10 @@ export type {
   TakeOptions,
   TupleState,
   WriteOptions,
-} from './calls/options.ts';
+} from './base/options.ts';
 export type { Claim } from './claims/claim.ts';
 export { Failure } from './claims/failure.ts';
 export { type Client, type ClientStatus, type ConnectOptions, connect } from './client.ts';
-export { type Code, type Reason, TupletError } from './error.ts';
 export type { EventKind, TupleEvent } from './events/event.ts';
 export type { NotifyOptions, Subscription } from './events/notify.ts';
 export type { View } from './events/view.ts';

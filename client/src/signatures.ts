@@ -4,6 +4,8 @@
  *
  * @module Other types
  */
+
+export type { TupletErrorInfo } from './base/error.ts';
 export type {
   CancelOptions,
   FailOptions,
@@ -17,11 +19,10 @@ export type {
   SelectOptions,
   WaitOptions,
   WriteManyOptions,
-} from './calls/options.ts';
+} from './base/options.ts';
 export type { SleepOptions, Waited, WaitForOptions } from './claims/claim.ts';
 export type { FailureOptions } from './claims/failure.ts';
 export type { BegunStep } from './claims/steps.ts';
-export type { TupletErrorInfo } from './error.ts';
 export type { EventPlace, SyncEvent, SyncKind } from './events/event.ts';
 export type { ReaderDescription, ReaderOptions, SpaceReaders } from './events/named-readers.ts';
 export type { ViewOptions } from './events/view.ts';

@@ -2,9 +2,7 @@
 
 import { decodeValue, type Float } from '@tuplet/proto';
 import type { CommitResponse } from '@tuplet/proto/contract';
-import { required } from './calls/answer-fields.ts';
-import { callerOf, type Method, rejected, thrown } from './calls/caller.ts';
-import { SpaceCopies } from './calls/copies.ts';
+import { callerOf, type Method, rejected, thrown } from './base/caller.ts';
 import {
   type CallOptions,
   type CancelOptions,
@@ -38,7 +36,9 @@ import {
   waitChecks,
   writeChecks,
   writeManyChecks,
-} from './calls/options.ts';
+} from './base/options.ts';
+import { required } from './calls/answer-fields.ts';
+import { SpaceCopies } from './calls/copies.ts';
 import {
   checkTuples,
   keyBytes,
@@ -48,7 +48,6 @@ import {
   toDuration,
   toNewTuples,
   tupleBytes,
-  valueBytes,
 } from './calls/request-fields.ts';
 import { checkNotOwnJob, checkScope } from './calls/scopes.ts';
 import type { SpaceAddress } from './calls/space-address.ts';
@@ -96,7 +95,7 @@ import { namingOf } from './tuples/naming.ts';
 import type { Template } from './tuples/template.ts';
 import type { FieldTypes, FieldValues, NewValues, TupleType } from './tuples/tuple-type.ts';
 import type { GivenTuple, Storable, TagOrType, WithTag } from './tuples/typed.ts';
-import { fromStored, type Value, type Writable } from './tuples/value.ts';
+import { fromStored, type Value, valueBytes, type Writable } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
 import { type HandlerFor, StreamWorker, type WorkerHost } from './workers/worker.ts';
 import type { BatchOptions, Worker, WorkerOptions } from './workers/worker-options.ts';

@@ -11,8 +11,8 @@ import {
   type Template,
   type TupleBytes,
 } from '@tuplet/proto';
+import { TupletError } from '../src/base/error.ts';
 import type { Channel, ChannelEvents, EngineClock } from '../src/engine/environment.ts';
-import { TupletError } from '../src/error.ts';
 import {
   bytesIn,
   duration,

@@ -29,7 +29,6 @@ const sources = [
   'proto/src',
   'client/src',
   'client/test',
-  'client/tools/src',
   'server/src',
   'server/sim',
   'server/test',

@@ -25,33 +25,57 @@ export const folders: Readonly<Record<string, string>> = {
   'client/src/jobs': 'Changes the jobs of other clients, and reads schedules and the history.',
   'client/src/events': 'Notifications, named readers and views.',
   'client/src/admin': 'Manages spaces, nodes and access rights.',
-  'client/src/tracing': 'Traces for OpenTelemetry.',
   'client/src/engine':
     'The core of the SDK: sends calls, retries them, and decides their outcomes. Synchronous.',
   'client/src/grpc': 'The connections of the SDK.',
+  'client/src/base': 'Errors, and the checks of arguments.',
   'proto/src': 'Values, encodings, templates, slots and errors. Server and SDK share them.',
   'proto/tools': 'Generates the code and the test vectors of the contract.',
   'server/proto':
     'Generates the code of internal messages, and checks that all messages stay compatible with the last release.',
-  'server/src/edge/api': 'The gRPC server for clients.',
-  'server/src/edge/api/limits': 'Protects a node from its clients.',
+  'server/src/edge/gateway': 'The gRPC server for clients, and its services.',
+  'server/src/edge/api': 'Handles the calls and streams of clients.',
+  'server/src/edge/codecs': 'Decodes requests, and encodes answers and errors.',
+  'server/src/edge/limits': 'Protects a node from its clients.',
   'server/src/edge/access': 'Who a client is, and what it can do.',
   'server/src/node/calls/router':
     "Sends each client's call to the partitions that it needs, and combines their answers.",
-  'server/src/node/calls/router/kinds': 'One state machine for each kind of call.',
   'server/src/node/calls/router/transactions':
     'Divides commits and the reads of transactions among partitions.',
   'server/src/node/calls/router/procedures':
     'Calls that consist of several others: schedules and named readers.',
+  'server/src/node/calls/router/context':
+    'What all calls share: requests, answers, and the partitions that they go to.',
+  'server/src/node/calls/router/sessions': 'Opens and renews sessions, and sends receipts.',
+  'server/src/node/calls/router/takes': 'Takes from one partition, or from the best of several.',
+  'server/src/node/calls/router/writes': 'Changes tuples without a transaction.',
+  'server/src/node/calls/router/reads': 'Reads and counts.',
+  'server/src/node/calls/router/definitions': 'Sets and lists definitions.',
+  'server/src/node/calls': 'Runs schedules, and merges the pages of the history.',
   'server/src/node/calls/notify': 'Sends events to clients, and reads them from the best replica.',
+  'server/src/node/calls/workers': 'Claims jobs for workers, and keeps their sessions.',
+  'server/src/node/calls/schedules': 'Cron expressions, and the next run of a schedule.',
   'server/src/node/network':
     'Brings the messages of replicas, calls and leaders to the right node.',
   'server/src/node/network/requests':
     'What nodes ask each other: changes of the cluster map, snapshots of all partitions, their status.',
   'server/src/node/network/connections': 'Carries bytes between nodes.',
+  'server/src/node/network/tls': 'Certificates.',
+  'server/src/node/network/event-sources': 'Reads the events of a partition from the best replica.',
+  'server/src/node/network/codecs': 'Encodes the messages between nodes.',
+  'server/src/node/replicas': 'Creates, starts and splits the replicas of a node.',
   'server/src/node/replicas/raft-groups':
     'Connects a Raft replica with its state: a partition or the cluster map.',
-  'server/src/node/replicas': 'Runs all groups of a node, in turns.',
+  'server/src/node/replicas/snapshots': 'When snapshots are written, sent and installed.',
+  'server/src/node/replicas/capacity':
+    'Quotas, and what happens when the disk or the memory is full.',
+  'server/src/node/replicas/spill':
+    'Moves large tuples and finished jobs to files, and erases deleted data.',
+  'server/src/node/replicas/repair': 'Finds damaged files, and repairs them from other replicas.',
+  'server/src/node/replicas/recovery': 'Loads replicas from the disk or from a backup.',
+  'server/src/node/replicas/turn-loop': 'Runs all groups of a node, in turns.',
+  'server/src/node/replicas/context':
+    'The options, states and events of the host, which all its parts share.',
   'server/src/core/partition-leader':
     'What only the leader of a partition decides: which waiting call gets a tuple, and what is logged.',
   'server/src/core/partition-leader/context':
@@ -83,48 +107,41 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition/transactions':
     'Plans, prepares and commits the part of a transaction.',
   'server/src/core/partition/jobs': 'The life of a job: claims, steps, waits and ends.',
-  'server/src/core/partition/jobs/history': 'The history of finished jobs.',
+  'server/src/core/partition/history': 'The history of finished jobs.',
   'server/src/core/partition/events': 'Events for `notify` and named readers.',
   'server/src/core/partition/splits':
     'Divides the state of a partition, and forwards to its children.',
   'server/src/core/partition/snapshot': "Encodes and loads a partition's state.",
-  'server/src/node/replicas/snapshots': 'When snapshots are written, sent and installed.',
-  'server/src/node/replicas/capacity':
-    'Quotas, and what happens when the disk or the memory is full.',
-  'server/src/node/replicas/spill':
-    'Moves large tuples and finished jobs to files, and erases deleted data.',
-  'server/src/node/replicas/repair': 'Finds damaged files, and repairs them from other replicas.',
-  'server/src/node/replicas/recovery': 'How the groups of a node start.',
   'server/src/core/cluster':
     'The cluster map (spaces, nodes, places of replicas), and the plans made from it.',
   'server/src/node/placement': 'Adds, moves and removes replicas as the cluster map demands.',
-  'server/src/edge/api/admin': 'Calls for administrators.',
+  'server/src/node/system': 'The real clock, randomness, disk and network.',
+  'server/src/edge/admin': 'Calls for administrators.',
+  'server/src/edge/monitoring': 'Alarms, metrics, and the HTTP port for operators.',
   'server/src/lifecycle':
     'Starts one server process: bootstraps or joins a cluster, connects its parts, and writes its log lines.',
-  'server/src/node/calls/workers': 'Claims jobs for workers, and keeps their sessions.',
-  'server/src/node/calls/schedules': 'Runs schedules.',
-  'server/src/node/job-history': 'Searches the history of finished jobs.',
-  'server/src/node/system': 'The real clock, randomness, disk and network.',
-  'server/src/node/network/tls': 'Certificates.',
-  'server/src/edge/monitoring': 'Alarms, metrics, and the HTTP port for operators.',
   'server/src/schema': 'The messages between nodes and on disk.',
   'server/src/base': 'Limits, ids, assertions, and the interfaces to clock, randomness and disk.',
   'server/src/embedded': '`open`: runs a node in a thread of the program.',
-  'server/src/cli': 'The `tuplet` command. Most of its commands are in `client/tools`.',
-  'server/src/cli/commands': 'The commands that need the code of the server.',
-  'server/src/cli/processes': '`tuplet serve --processes`: one server with a node for each core.',
+  'server/src/cli': 'The `tuplet` command: its first file, and the list of its commands.',
+  'server/src/cli/commands': 'The commands, one file for each or for a group of them.',
+  'server/src/cli/serve-processes':
+    '`tuplet serve --processes`: one server with a node for each core.',
   'server/src/cli/backup': 'Backups and exports.',
+  'server/src/cli/language': 'How tuples and templates are typed and printed.',
+  'server/src/cli/apply': 'Spaces, roles and users from a file.',
+  'server/src/cli/run': 'Runs workers in processes, and adapts their number to the load.',
+  'server/src/cli/scaler': 'Answers KEDA, which scales workers in Kubernetes.',
+  'server/src/cli/jobs': 'Why jobs wait or have failed, for the commands and the console.',
+  'server/src/cli/mcp': 'Tools for AI agents.',
+  'server/src/cli/console': 'The server of the web console.',
+  'server/src/cli/console/page': 'The pages of the console, which run in the browser.',
+  'server/src/cli/connection': 'How a command connects to a server.',
+  'server/src/cli/terminal': 'Output, signals, exit codes and child processes.',
+  'server/src/cli/cluster-status':
+    'The health and the load of a cluster, for the commands and the console.',
+  'server/src/cli/serve': 'The options of `tuplet serve`, its log and its watchdog.',
   'server/src': 'What the package `tuplet` offers besides the command.',
-  'client/tools/src': 'The commands that need only the SDK: what they share.',
-  'client/tools/src/commands': 'The commands, one file for each or for a group of them.',
-  'client/tools/src/language': 'How tuples and templates are typed and printed.',
-  'client/tools/src/apply': 'Spaces, roles and users from a file.',
-  'client/tools/src/run': 'Runs workers in processes, and adapts their number to the load.',
-  'client/tools/src/scaler': 'Answers KEDA, which scales workers in Kubernetes.',
-  'client/tools/src/jobs': 'Why jobs wait or have failed, for the commands and the console.',
-  'client/tools/src/mcp': 'Tools for AI agents.',
-  'client/tools/src/console': 'The server of the web console.',
-  'client/tools/src/console/page': 'The pages of the console, which run in the browser.',
   'client/postgres/src': 'Copies tuples to PostgreSQL, and rows to a space.',
   'client/python/tuplet': 'The Python package.',
 };
@@ -137,7 +154,6 @@ const roots = [
   'proto/tools',
   'server/proto',
   'server/src',
-  'client/tools/src',
 ];
 
 /** A message for each source file that has no description, or whose folder has none. */

@@ -1,8 +1,8 @@
 /** The listener of a simulated gateway for callers without an SDK: one address for each method. */
 import { TakeResponse } from '@tuplet/proto/contract';
 import type { Cancel } from '../src/base/environment.ts';
-import { addCalls } from '../src/edge/api/service.ts';
 import type { UnaryPorts } from '../src/edge/api/unary.ts';
+import { addCalls } from '../src/edge/gateway/service.ts';
 import type { FoundJson } from './check/history.ts';
 import type { SimCall } from './stream.ts';
 import { foundOf } from './wire.ts';

@@ -28,7 +28,7 @@ await build({
   },
 });
 // `tuplet console` expects its page beside its code.
-await cp(join(root, 'client/tools/dist/src/console/page'), join(outdir, 'page'), {
+await cp(join(root, 'server/dist/src/cli/console/page'), join(outdir, 'page'), {
   recursive: true,
 });
 

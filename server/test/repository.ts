@@ -19,6 +19,6 @@ export function linkModules(folder: string): void {
     if (name !== '@tuplet' && name !== 'tuplet')
       symlinkSync(join(original, name), join(modules, name));
   }
-  for (const path of ['proto', 'client', 'client/postgres', 'client/tools'])
+  for (const path of ['proto', 'client', 'client/postgres'])
     symlinkSync(join(folder, path), join(modules, '@tuplet', basename(path)));
 }

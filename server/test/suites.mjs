@@ -47,7 +47,7 @@ export const suites = {
   node: {
     about: 'storage, groups, routing, connections and the API, in one process',
     needs: ['OpenSSL'],
-    steps: [ava('server/dist/src/{node,edge,lifecycle,cli}', 'server/dist/test/transport')],
+    steps: [ava('server/dist/src/{node,edge,lifecycle}', 'server/dist/test/transport')],
   },
   contract: {
     about: 'the SDK for TypeScript, the semantics on three nodes, and pairs of features',
@@ -68,10 +68,10 @@ export const suites = {
     ],
   },
   commands: {
-    about: 'the command `tuplet`, its tools, `open`, and the benchmarks',
+    about: 'the command `tuplet`, `open`, and the benchmarks',
     needs: ['OpenSSL'],
     steps: [
-      ava('client/tools/dist/src', 'bench/dist/src', 'server/dist/test/{tools,process}'),
+      ava('server/dist/src/cli', 'bench/dist/src', 'server/dist/test/{tools,process}'),
       ava('server/dist/test/embedded'),
     ],
   },

@@ -1,6 +1,6 @@
 /** `tuplet serve` with small log segments, and a scrubber that hardly rests. The rest is the real server. */
 import { Command } from 'commander';
-import { addServe } from '../src/cli/commands/serve.ts';
+import { addServe } from '../src/cli/commands/serve-command.ts';
 
 // End with the run.
 process.on('disconnect', () => process.exit(2));

@@ -2,7 +2,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Client } from '@tuplet/client';
 import type { ClusterDescription } from '@tuplet/client/admin';
-import { problemsOf, stopBlocker } from '@tuplet/tools/commands/cluster-health';
+import { problemsOf, stopBlocker } from '../src/cli/cluster-status/cluster-health.ts';
 import type { ServerCluster } from '../test/cluster/server-cluster.ts';
 
 /** Milliseconds between two polls of the cluster. */

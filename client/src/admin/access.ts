@@ -5,8 +5,8 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { rights as rightNumbers, Timestamp } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
+import { checkFlag, listOf, numbersOf, unchecked } from '../base/options.ts';
 import { nameOf, required } from '../calls/answer-fields.ts';
-import { checkFlag, listOf, numbersOf, unchecked } from '../calls/options.ts';
 import { timestampOf } from '../tuples/answers.ts';
 
 /** What a client can do with the tuples of a space. */

@@ -4,11 +4,10 @@
  */
 
 import { randomBytes } from 'node:crypto';
-import { encodeValue, type Layout, msOfDuration, type SecondsAndNanos } from '@tuplet/proto';
+import { encodeValue, msOfDuration, type SecondsAndNanos } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { nameOf, numbersByName, required } from '../calls/answer-fields.ts';
-import { type Method, rejected } from '../calls/caller.ts';
-import { readStream, type ServerStream, type UnaryCall } from '../calls/grpc-calls.ts';
+import { type Method, rejected } from '../base/caller.ts';
+import { TupletError } from '../base/error.ts';
 import {
   type CallOptions,
   type Checks,
@@ -22,10 +21,12 @@ import {
   rejectOption,
   timeoutOf,
   unchecked,
-} from '../calls/options.ts';
+} from '../base/options.ts';
+import { nameOf, numbersByName, required } from '../calls/answer-fields.ts';
 import { prepare, toOrder } from '../calls/request-fields.ts';
+import { layouts } from '../calls/space-address.ts';
 import { timeLeft } from '../calls/time-left.ts';
-import { TupletError } from '../error.ts';
+import { readStream, type ServerStream, type UnaryCall } from '../grpc/grpc-calls.ts';
 import { pause } from '../grpc/pause.ts';
 import { type Template, templateBytes } from '../tuples/template.ts';
 import { toStored, type Writable } from '../tuples/value.ts';
@@ -46,9 +47,6 @@ import {
 type Calls = typeof contract.AdminService.methods;
 type Request<Name extends keyof Calls> = Parameters<Calls[Name]['request']['encode']>[0];
 type Answer<Name extends keyof Calls> = ReturnType<Calls[Name]['response']['decode']>;
-
-/** For the answers of `describeSpace`. Only the SDK needs to compute partitions. */
-export const layouts: WeakMap<RoutedSpaceDescription, Layout> = new WeakMap();
 
 /** The unary calls that change nothing. */
 const readOnlyCalls = /^(describe|list|explain)/;

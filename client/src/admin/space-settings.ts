@@ -13,7 +13,7 @@ import {
   type Timestamp,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { required } from '../calls/answer-fields.ts';
+import type { TupletError } from '../base/error.ts';
 import {
   type Checks,
   checkedCount,
@@ -25,8 +25,8 @@ import {
   rejectOption,
   shown,
   unchecked,
-} from '../calls/options.ts';
-import type { TupletError } from '../error.ts';
+} from '../base/options.ts';
+import { required } from '../calls/answer-fields.ts';
 import { timestampOf } from '../tuples/answers.ts';
 
 /** Limits of a space that can change. The defaults apply to a new space. */

@@ -1,4 +1,7 @@
 /** The operations of the program as promises, which a signal can cancel. */
+
+import type { TupletError } from '../base/error.ts';
+import { onAbort } from '../base/on-abort.ts';
 import type { Engine } from '../engine/engine.ts';
 import {
   type CallName,
@@ -7,17 +10,13 @@ import {
   type Responses,
 } from '../engine/operation.ts';
 import { cancelled } from '../engine/reasons.ts';
-import type { TupletError } from '../error.ts';
-import { onAbort } from './on-abort.ts';
+import type { UnconfirmedListener } from '../heartbeat/last-receipts.ts';
 
 /** Converts a response to the result of its call. Throws DecodeError. */
 export type ReadResponse<Name extends CallName, Result> = (
   response: Responses[Name],
   operation: Operation,
 ) => Result;
-
-/** Receives the ids of tuples that the program has taken but that other clients may get as well. */
-export type UnconfirmedListener = (tupleIds: readonly number[]) => void;
 
 const resolved = Promise.resolve();
 

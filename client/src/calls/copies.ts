@@ -1,10 +1,10 @@
 /** Writes copies of tuples from another space, for imports (semantics 3.38). */
 import { encodeValue, manyMax } from '@tuplet/proto';
 import { type EndingCause, StoredTuple, type StoredTupleInit } from '@tuplet/proto/contract';
-import { TupletError } from '../error.ts';
+import { TupletError } from '../base/error.ts';
+import { type CallOptions, callChecks, stateNumbers } from '../base/options.ts';
 import { endingCauses, type Job, type TupleMeta } from '../tuples/answers.ts';
 import { toStored, type Writable } from '../tuples/value.ts';
-import { type CallOptions, callChecks, stateNumbers } from './options.ts';
 import { tupleBytes } from './request-fields.ts';
 import type { SpaceCalls } from './space-calls.ts';
 

@@ -2,7 +2,6 @@
 
 import {
   durationOfMs,
-  encodeValue,
   limits,
   manyMax,
   type SecondsAndNanos,
@@ -10,11 +9,7 @@ import {
   writeTuple,
 } from '@tuplet/proto';
 import type { NewTupleInit, OrderInit, ReadRequestInit } from '@tuplet/proto/contract';
-import { errorFor } from '../error.ts';
-import { Union } from '../tuples/matched.ts';
-import { namingOf } from '../tuples/naming.ts';
-import { PreparedTemplate, type Template } from '../tuples/template.ts';
-import { invalidArgument, toStored, toStoredFields, type Writable } from '../tuples/value.ts';
+import { errorFor } from '../base/error.ts';
 import {
   type ManyOptions,
   type OrderOptions,
@@ -23,7 +18,11 @@ import {
   toStates,
   type WaitOptions,
   type WriteManyOptions,
-} from './options.ts';
+} from '../base/options.ts';
+import { Union } from '../tuples/matched.ts';
+import { namingOf } from '../tuples/naming.ts';
+import { PreparedTemplate, type Template } from '../tuples/template.ts';
+import { toStoredFields, valueBytes, type Writable } from '../tuples/value.ts';
 
 /** A limit above what a response can hold. A read then returns all matches, or fails if they do not fit. */
 export const allMatches: number = manyMax + 1;
@@ -81,11 +80,6 @@ export function toNewTuples(
   }));
 }
 
-/** Encodes a value of the program. Throws EncodeError. */
-export function valueBytes(value: unknown): Uint8Array {
-  return encodeValue(toStored(value as Writable));
-}
-
 /** Encodes a tag, or that of a `TupleType`. Throws EncodeError. */
 export function tagBytes(tag: unknown): Uint8Array {
   if (tag instanceof Union || (typeof tag !== 'function' && namingOf(tag) !== undefined))
@@ -114,15 +108,6 @@ export function keyBytes(key: unknown): Uint8Array {
 /** Checks a template of the program. Throws if it is invalid. */
 export function prepare(template: unknown): PreparedTemplate {
   return new PreparedTemplate(template as Template);
-}
-
-/** Converts encoding errors to INVALID_ARGUMENT. */
-export function checked<Result>(encode: () => Result): Result {
-  try {
-    return encode();
-  } catch (error) {
-    throw invalidArgument(error);
-  }
 }
 
 /** Rounds up to whole milliseconds, as servers count. */

@@ -3,11 +3,11 @@
  * of date.
  */
 
+import type { Layout } from '@tuplet/proto';
 import type { CallRequestInit } from '@tuplet/proto/contract';
-import { type Admin, layouts } from '../admin/admin.ts';
+import { TupletError } from '../base/error.ts';
 import type { NameOrId, SpaceReference } from '../engine/operation.ts';
-import { TupletError } from '../error.ts';
-import { Placement } from './placement.ts';
+import { Placement } from '../engine/placement.ts';
 import { withinTimeout } from './time-left.ts';
 
 /**
@@ -21,6 +21,19 @@ const lookupMs = 2_000;
  */
 const lookupDoublingsMax = 3;
 
+interface SpaceIdentity {
+  readonly id: number;
+  readonly mapEpoch: number;
+}
+
+/** `Admin` implements it. */
+export interface SpaceDirectory {
+  describeSpace(name: string, options: { readonly timeoutMs: number }): Promise<SpaceIdentity>;
+}
+
+/** The layout for each answer of `describeSpace`. It is hidden, because only the SDK computes partitions. */
+export const layouts: WeakMap<SpaceIdentity, Layout> = new WeakMap();
+
 /**
  * The id of a space, and the version of the cluster map that contains it (semantics 6.12). The
  * client looks them up for the first call, and again when the server reports that the version is
@@ -33,15 +46,15 @@ export class SpaceAddress implements SpaceReference {
   /** Whether id and map version are known. */
   isKnown = false;
   #placement: Placement | undefined;
-  readonly #admin: Admin;
+  readonly #directory: SpaceDirectory;
   /** The running lookup. All calls that need it share it. */
   #looking: Promise<void> | undefined;
   /** Number of lookups that have failed since the last answer. */
   #failures = 0;
 
-  constructor(name: string, admin: Admin) {
+  constructor(name: string, directory: SpaceDirectory) {
     this.name = name;
-    this.#admin = admin;
+    this.#directory = directory;
     this.reference = { name };
   }
 
@@ -73,11 +86,11 @@ export class SpaceAddress implements SpaceReference {
     this.isKnown = true;
   }
 
-  async #describe(): ReturnType<Admin['describeSpace']> {
+  async #describe(): Promise<SpaceIdentity> {
     const timeoutMs = lookupMs * 2 ** Math.min(this.#failures, lookupDoublingsMax);
     this.#failures += 1;
     try {
-      const space = await this.#admin.describeSpace(this.name, { timeoutMs });
+      const space = await this.#directory.describeSpace(this.name, { timeoutMs });
       this.#failures = 0;
       return space;
     } catch (error) {

@@ -2,21 +2,29 @@
 
 import { manyMax } from '@tuplet/proto';
 import type { CommitResponse, TransactionInit } from '@tuplet/proto/contract';
+import { callerOf, failed, type Method, rejected } from '../base/caller.ts';
+import { TupletError } from '../base/error.ts';
+import {
+  type CallOptions,
+  type Checks,
+  checkedCount,
+  checkOptions,
+  timeoutOf,
+} from '../base/options.ts';
 import type { Engine } from '../engine/engine.ts';
+import type { EngineRandom } from '../engine/environment.ts';
 import type { CallName, Operation, Requests } from '../engine/operation.ts';
-import { TupletError } from '../error.ts';
-import type { NotifyHost } from '../events/notify.ts';
 import type { Location } from '../grpc/address.ts';
+import type { ServerStream, UnaryCall } from '../grpc/grpc-calls.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
-import { Traces } from '../tracing/traces.ts';
+import type { UnconfirmedListener } from '../heartbeat/last-receipts.ts';
 import { converterOf, tupleOf } from '../tuples/answers.ts';
 import type { Converter } from '../tuples/template.ts';
-import { Call, type ReadResponse, type UnconfirmedListener } from './call.ts';
-import { callerOf, failed, type Method, rejected } from './caller.ts';
-import { type CallOptions, type Checks, checkedCount, checkOptions, timeoutOf } from './options.ts';
+import { Call, type ReadResponse } from './call.ts';
 import { allMatches, type FindOptions, prepare, toSearch } from './request-fields.ts';
 import { checkScope } from './scopes.ts';
 import type { SpaceAddress } from './space-address.ts';
+import { Traces } from './traces.ts';
 
 /**
  * How many more calls to unknown spaces remember their caller. That is expensive, but the first
@@ -140,4 +148,17 @@ export class SpaceCalls {
     const start = (): Promise<Result> => call.startOn(this.host.engineFor(call), signal);
     return this.traces.isOn && call.needsTrace ? this.traces.write(call, start) : start();
   }
+}
+
+/** Functions of the client that notifications and the history use. */
+export interface NotifyHost {
+  readonly unary: UnaryCall;
+  openStream(path: string, request: Uint8Array): ServerStream;
+  /** Resolves after `ms`, or when the signal aborts. */
+  pause(ms: number, signal: AbortSignal): Promise<void>;
+  readonly random: EngineRandom;
+  /** See ConnectOptions. */
+  readonly exactValues?: boolean;
+  /** Whether the client was closed. */
+  readonly isClosed?: boolean;
 }

@@ -1,9 +1,10 @@
 /** Shares the `timeoutMs` of a call between the requests that it sends one after the other. */
+
+import { TupletError } from '../base/error.ts';
+import { onAbort } from '../base/on-abort.ts';
+import type { CallOptions } from '../base/options.ts';
 import { timedOut } from '../engine/reasons.ts';
-import { TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
-import { onAbort } from './on-abort.ts';
-import type { CallOptions } from './options.ts';
 
 /**
  * Starts the timeout of a call. Returns a function that gives the options

@@ -3,7 +3,7 @@
  * functions, and awaits only one of them before it ends. The others would be unhandled rejections.
  */
 import { setImmediate } from 'node:timers';
-import type { TupletError } from '../error.ts';
+import type { TupletError } from '../base/error.ts';
 import { handlerScope, transactionScope } from './scopes.ts';
 
 /** Undefined outside Node.js. */

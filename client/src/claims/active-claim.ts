@@ -7,7 +7,8 @@ import type {
   TransactionInit,
   WaitInit,
 } from '@tuplet/proto/contract';
-import { failed, type Method, rejected } from '../calls/caller.ts';
+import { failed, type Method, rejected } from '../base/caller.ts';
+import { TupletError } from '../base/error.ts';
 import {
   type CallOptions,
   type Checks,
@@ -22,31 +23,23 @@ import {
   retryChecks,
   type WriteManyOptions,
   writeManyChecks,
-} from '../calls/options.ts';
+} from '../base/options.ts';
 import { checkTuples, prepare, toDuration, tupleBytes } from '../calls/request-fields.ts';
 import { checkOutsideTransaction } from '../calls/scopes.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { unwinding } from '../calls/unwinding.ts';
 import { cannotWait, claimLost, tooLarge } from '../engine/reasons.ts';
-import { TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
-import { toComplete, toWrites } from '../transactions/changes.ts';
+import { shortReason, toComplete, toVersion, toWrites } from '../transactions/changes.ts';
 import type { TransactionRun } from '../transactions/run.ts';
 import { type Committer, transact } from '../transactions/transact.ts';
 import { type Ending, metaOf, placeOf, type Step, valuesOf } from '../tuples/answers.ts';
+import { decodeResult, encodeResult } from '../tuples/step-results.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
 import type { Claim, SleepOptions, WaitForOptions } from './claim.ts';
-import {
-  type ClaimLink,
-  type ClaimWorker,
-  isAboutLaterChange,
-  leavesClaim,
-  shortReason,
-  toVersion,
-} from './claim-link.ts';
+import { type ClaimLink, type ClaimWorker, isAboutLaterChange, leavesClaim } from './claim-link.ts';
 import { Failure, Postponement } from './failure.ts';
 import { resultsIn } from './results.ts';
-import { decodeResult, encodeResult } from './step-results.ts';
 import { type BegunStep, begunStepsOf, idempotencyKeyOf, Steps, stepKeyOf } from './steps.ts';
 import { Suspension, suspended } from './suspension.ts';
 

@@ -2,21 +2,21 @@
 
 import { manyMax } from '@tuplet/proto';
 import type { ClaimOptionsInit, SettlementInit, SettleResponse } from '@tuplet/proto/contract';
-import type { ReadResponse } from '../calls/call.ts';
+import { TupletError } from '../base/error.ts';
 import {
   type CallOptions,
   type ClaimOptions,
   checkedCount,
   failureLimit,
   type ManyOptions,
-} from '../calls/options.ts';
+} from '../base/options.ts';
+import type { ReadResponse } from '../calls/call.ts';
 import { prepare, toDuration, toOrder } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import type { Session } from '../engine/session.ts';
-import { TupletError } from '../error.ts';
+import { type ClaimKey, toVersion } from '../transactions/changes.ts';
 import { tupleOf } from '../tuples/answers.ts';
 import type { ActiveClaim } from './active-claim.ts';
-import { type ClaimKey, toVersion } from './claim-link.ts';
 import { SessionLink } from './session-link.ts';
 
 export class ClaimCalls {

@@ -1,17 +1,8 @@
 /** How a claim reaches the servers: over the stream of its worker, or in the session of its client. */
-import type { ClaimTokenInit, SettlementInit, TransactionInit } from '@tuplet/proto/contract';
-import type { CallOptions } from '../calls/options.ts';
-import type { TupletError } from '../error.ts';
+import type { SettlementInit, TransactionInit } from '@tuplet/proto/contract';
+import type { TupletError } from '../base/error.ts';
+import type { CallOptions } from '../base/options.ts';
 import type { Suspension } from './suspension.ts';
-
-/** The server stores only this many characters of a reason. */
-const reasonCharactersMax = 500;
-
-/** Names a claim. */
-export interface ClaimKey {
-  readonly id: number;
-  readonly token: number;
-}
 
 export interface ClaimLink {
   /** Whether the claim can time out. */
@@ -57,13 +48,4 @@ export interface ClaimWorker {
   track<Result>(step: Promise<Result>): Promise<Result>;
   /** Repeats a call until there is room for its data (semantics 10.4). */
   whenRoom(call: () => Promise<unknown>): Promise<unknown>;
-}
-
-export function toVersion({ id, token }: ClaimKey): ClaimTokenInit {
-  return { tupleId: id, revision: token };
-}
-
-/** Cuts a long text, and lets Buffer replace invalid characters, so that no error message is rejected. */
-export function shortReason(reason: string): string {
-  return Buffer.from(reason.slice(0, reasonCharactersMax)).toString();
 }

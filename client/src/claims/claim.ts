@@ -3,7 +3,7 @@
  * claim, and run steps.
  */
 import type { Timestamp } from '@tuplet/proto';
-import type { CallOptions, FailOptions, RetryOptions, WriteManyOptions } from '../calls/options.ts';
+import type { CallOptions, FailOptions, RetryOptions, WriteManyOptions } from '../base/options.ts';
 import type { TransactionFunction } from '../transactions/transaction.ts';
 import type { Ending } from '../tuples/answers.ts';
 import type { MatchedTuple } from '../tuples/matched.ts';

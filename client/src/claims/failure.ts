@@ -1,11 +1,5 @@
 /** `Failure`, which a handler throws to choose how its job is retried. */
-import {
-  type Checks,
-  checkOptions,
-  failChecks,
-  rejectOption,
-  unchecked,
-} from '../calls/options.ts';
+import { type Checks, checkOptions, failChecks, rejectOption, unchecked } from '../base/options.ts';
 
 /** Options of `Failure`. */
 export interface FailureOptions {

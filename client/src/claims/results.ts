@@ -1,5 +1,5 @@
 /** Finds the tuples that the function of `Claim.complete` returns, so that none is silently dropped. */
-import { errorFor } from '../error.ts';
+import { errorFor } from '../base/error.ts';
 import { metaOf } from '../tuples/answers.ts';
 import { namingOf } from '../tuples/naming.ts';
 

@@ -2,13 +2,14 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { msOfDuration, type SecondsAndNanos, timerMsMax } from '@tuplet/proto';
 import type { SettlementInit, SettleResponse, TransactionInit } from '@tuplet/proto/contract';
-import type { CallOptions } from '../calls/options.ts';
+import type { TupletError } from '../base/error.ts';
+import type { CallOptions } from '../base/options.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { claimLost, jobCancelled } from '../engine/reasons.ts';
 import type { Session } from '../engine/session.ts';
-import type { TupletError } from '../error.ts';
+import { type ClaimKey, toVersion } from '../transactions/changes.ts';
 import { ActiveClaim, hasEnded } from './active-claim.ts';
-import { type ClaimKey, type ClaimLink, isAboutLaterChange, toVersion } from './claim-link.ts';
+import { type ClaimLink, isAboutLaterChange } from './claim-link.ts';
 
 /** Only a claim that lasts longer than this many ms is watched, because that needs a call. */
 const watchAfterMs = 100;

@@ -4,13 +4,13 @@
  */
 import type { Float } from '@tuplet/proto';
 import type { StepInit, WaitInit } from '@tuplet/proto/contract';
-import { type Method, rejected } from '../calls/caller.ts';
-import { rejectOption } from '../calls/options.ts';
+import { type Method, rejected } from '../base/caller.ts';
+import { errorFor, messageOf, TupletError } from '../base/error.ts';
+import { rejectOption } from '../base/options.ts';
 import { cannotWait } from '../engine/reasons.ts';
-import { errorFor, messageOf, TupletError } from '../error.ts';
 import type { Step, TupleMeta } from '../tuples/answers.ts';
+import { decodeResult, encodeResult } from '../tuples/step-results.ts';
 import type { Writable } from '../tuples/value.ts';
-import { decodeResult, encodeResult } from './step-results.ts';
 
 /** The server accepts names of steps with up to so many characters. */
 const stepNameMax = 200;

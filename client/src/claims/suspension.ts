@@ -3,8 +3,8 @@
  * `catch` block can then change nothing in the space, and if it may have acted elsewhere, the program gets a warning.
  */
 import { setImmediate } from 'node:timers';
-import { errorFor, type TupletError } from '../error.ts';
-import { warnOnce } from '../warn-once.ts';
+import { errorFor, type TupletError } from '../base/error.ts';
+import { warnOnce } from '../base/warn-once.ts';
 
 /** Watches a handler from the start of its wait until it has ended. */
 export class Suspension {

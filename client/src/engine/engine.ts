@@ -1,7 +1,7 @@
 /** Accepts the operations of a client, sends what is due in one flush for each turn, and closes. */
 import { limits } from '@tuplet/proto';
 import type { AcknowledgeRequest } from '@tuplet/proto/contract';
-import { errorFor, type TupletError } from '../error.ts';
+import { errorFor, type TupletError } from '../base/error.ts';
 import type { Cancel, EngineClock, EngineEnvironment } from './environment.ts';
 import { type LaneHost, OperationLane, openPerLaneMax } from './lane.ts';
 import { lateMs, suspectMs } from './link.ts';

@@ -2,7 +2,7 @@
  * What the engine needs from its environment: time, random numbers and connections. The client uses
  * Node.js and grpc-js for this, the simulator a virtual clock and network.
  */
-import type { TupletError } from '../error.ts';
+import type { TupletError } from '../base/error.ts';
 
 /** Cancels the action that it was returned for. Calling it again does nothing. */
 export type Cancel = () => void;

@@ -1,7 +1,7 @@
 /** What the simulator and tests import from the engine. */
 
-export { Placement } from '../calls/placement.ts';
-export { TupletError } from '../error.ts';
+export { TupletError } from '../base/error.ts';
 export { Engine } from './engine.ts';
 export * from './operation.ts';
+export { Placement } from './placement.ts';
 export { Session } from './session.ts';

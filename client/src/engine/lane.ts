@@ -1,6 +1,6 @@
 /** Queues the operations of one type, limits how many are open, and gives each change its identity. */
 import { durationOfMs, Fifo, msOfDuration, NumberMap } from '@tuplet/proto';
-import { TupletError } from '../error.ts';
+import { TupletError } from '../base/error.ts';
 import { backOffMs } from './back-off.ts';
 import type { Operation } from './operation.ts';
 import { Session, SessionCall, type SessionHost } from './session.ts';

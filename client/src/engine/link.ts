@@ -9,7 +9,7 @@ import {
   type ReplyResponse,
   Topology,
 } from '@tuplet/proto/contract';
-import { errorFor, type TupletError } from '../error.ts';
+import { errorFor, type TupletError } from '../base/error.ts';
 import type { Channel, EngineEnvironment } from './environment.ts';
 import { envelopeBytesMax, type Operation } from './operation.ts';
 import { answerUnreadable } from './reasons.ts';

@@ -3,7 +3,7 @@
  * that leads a partition in use. Nodes forward calls, so a wrong choice costs only one more network trip.
  */
 import type { Topology } from '@tuplet/proto/contract';
-import { errorFor, type TupletError } from '../error.ts';
+import { errorFor, type TupletError } from '../base/error.ts';
 import { backOffMs } from './back-off.ts';
 import { Link, type LinkHost, suspectMs } from './link.ts';
 import type { Operation } from './operation.ts';

@@ -9,7 +9,7 @@ import {
   type TakeRequestInit,
   type TraceContextInit,
 } from '@tuplet/proto/contract';
-import type { TupletError } from '../error.ts';
+import type { TupletError } from '../base/error.ts';
 import type { Cancel } from './environment.ts';
 import type { OperationLane } from './lane.ts';
 import type { Link } from './link.ts';

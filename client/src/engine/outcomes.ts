@@ -4,7 +4,7 @@
  */
 import { DecodeError, malformed, readStatus } from '@tuplet/proto';
 import type { ReplyResponse } from '@tuplet/proto/contract';
-import { errorFor, TupletError } from '../error.ts';
+import { errorFor, TupletError } from '../base/error.ts';
 import { backOffMs } from './back-off.ts';
 import type { EngineEnvironment } from './environment.ts';
 import type { Operation } from './operation.ts';

@@ -1,5 +1,5 @@
 /** The errors that the client itself creates. */
-import { errorFor, TupletError } from '../error.ts';
+import { errorFor, TupletError } from '../base/error.ts';
 
 /** The program has aborted the call. `definite`: it had no effect and never will. */
 export function cancelled(definite: boolean, cause: unknown): TupletError {

@@ -1,7 +1,7 @@
 /** A session of this client: its lease, its sequence numbers, and the receipts that it owes. */
 import { manyMax, NumberMap, partitionOfId } from '@tuplet/proto';
 import type { AcknowledgeRequest, Receipt, ReturnedTake } from '@tuplet/proto/contract';
-import { TupletError } from '../error.ts';
+import { TupletError } from '../base/error.ts';
 import type { EngineEnvironment } from './environment.ts';
 import { type CallName, Operation, type OperationInput, type Responses } from './operation.ts';
 

@@ -4,7 +4,7 @@
  */
 import { malformed, manyMax } from '@tuplet/proto';
 import type { CallInit, TakeRequestInit, WriteRequestInit } from '@tuplet/proto/contract';
-import { errorFor, type TupletError } from '../error.ts';
+import { errorFor, type TupletError } from '../base/error.ts';
 import { Operation, type OperationInput, type Responses } from './operation.ts';
 
 /** In bytes. Large tuples gain little from sharing, and a proxy that accepts each of them could reject them together. */

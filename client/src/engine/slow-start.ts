@@ -4,7 +4,7 @@
  * it would break again before the first answer.
  */
 import { errorRow } from '@tuplet/proto';
-import { errorFor, type TupletError } from '../error.ts';
+import { errorFor, type TupletError } from '../base/error.ts';
 
 /** A paced stream waits for answers after this many bytes. As in TCP, each round trip doubles that. */
 export const firstBytes = 16_384;

@@ -1,6 +1,6 @@
 /** Converts the errors of servers to TupletErrors (semantics §10). */
 import { errorRow, type ReceivedFailure } from '@tuplet/proto';
-import { type Code, codeOf, errorFor, type Reason, TupletError } from '../error.ts';
+import { type Code, codeOf, errorFor, type Reason, TupletError } from '../base/error.ts';
 
 /**
  * Errors with these codes prove that nothing has happened. Used for reasons that are not in

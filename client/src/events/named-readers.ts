@@ -6,7 +6,7 @@ import {
   callChecks,
   checkText,
   numbersOf,
-} from '../calls/options.ts';
+} from '../base/options.ts';
 import { prepare } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import type { Template } from '../tuples/template.ts';

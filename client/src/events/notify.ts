@@ -1,9 +1,9 @@
 /** Notifications (semantics §8): a stream of events that reconnects and resumes automatically. */
 
 import * as contract from '@tuplet/proto/contract';
-import { blamedOn, type Caller } from '../calls/caller.ts';
-import { readStream, type ServerStream, type UnaryCall } from '../calls/grpc-calls.ts';
-import { onAbort } from '../calls/on-abort.ts';
+import { blamedOn, type Caller } from '../base/caller.ts';
+import { TupletError } from '../base/error.ts';
+import { onAbort } from '../base/on-abort.ts';
 import {
   type Checks,
   callChecks,
@@ -14,11 +14,11 @@ import {
   type TupleState,
   toStates,
   unchecked,
-} from '../calls/options.ts';
+} from '../base/options.ts';
+import type { NotifyHost } from '../calls/space-calls.ts';
 import { backOffMs } from '../engine/back-off.ts';
-import type { EngineRandom } from '../engine/environment.ts';
 import { clientClosed } from '../engine/reasons.ts';
-import { TupletError } from '../error.ts';
+import { readStream } from '../grpc/grpc-calls.ts';
 import { warnOfRetries } from '../grpc/retry-warning.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
 import {
@@ -64,19 +64,6 @@ const notifyChecks: Checks<NotifyOptions> = {
   sync: checkFlag,
   signal: callChecks.signal,
 };
-
-/** Functions of the client that notifications and the history use. */
-export interface NotifyHost {
-  readonly unary: UnaryCall;
-  openStream(path: string, request: Uint8Array): ServerStream;
-  /** Resolves after `ms`, or when the signal aborts. */
-  pause(ms: number, signal: AbortSignal): Promise<void>;
-  readonly random: EngineRandom;
-  /** See ConnectOptions. */
-  readonly exactValues?: boolean;
-  /** Whether the client was closed. */
-  readonly isClosed?: boolean;
-}
 
 /** Which present tuples a notification from `all` sends. Default: all but `handed`. */
 export interface Listing {

@@ -1,7 +1,7 @@
 /** `Space.view`: a local copy of all matching tuples that follows the changes of the space. */
 import { isDeepStrictEqual } from 'node:util';
 import { identityOfValue } from '@tuplet/proto';
-import { type Checks, callChecks, checkedFunction } from '../calls/options.ts';
+import { type Checks, callChecks, checkedFunction } from '../base/options.ts';
 import { clientClosed } from '../engine/reasons.ts';
 import { metaOf } from '../tuples/answers.ts';
 import { mismatchOf } from '../tuples/naming.ts';

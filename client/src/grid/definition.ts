@@ -20,7 +20,7 @@ import {
   type Field,
   rejectOption,
   shown,
-} from '../calls/options.ts';
+} from '../base/options.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { Naming } from '../tuples/naming.ts';
 import { isSchema } from '../tuples/schema.ts';

@@ -15,7 +15,7 @@ import {
   type ReadOptions,
   type SelectOptions,
   toStates,
-} from '../calls/options.ts';
+} from '../base/options.ts';
 import { prepare, toSearch } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { tupleOf } from '../tuples/answers.ts';

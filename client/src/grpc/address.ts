@@ -2,7 +2,7 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { isFolder, socketIn, socketProblem } from '@tuplet/proto';
-import { errorFor } from '../error.ts';
+import { errorFor } from '../base/error.ts';
 
 /** The default port of servers. */
 const portDefault = 7447;

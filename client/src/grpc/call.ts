@@ -3,9 +3,9 @@ import { Buffer } from 'node:buffer';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { type ChannelInterface, type Metadata, status } from '@grpc/grpc-js';
 import { Fifo } from '@tuplet/proto';
-import type { ServerStream } from '../calls/grpc-calls.ts';
-import type { TupletError } from '../error.ts';
+import type { TupletError } from '../base/error.ts';
 import { errorOfStatus } from './errors.ts';
+import type { ServerStream } from './grpc-calls.ts';
 
 /**
  * Maximum number of messages that wait in each direction. A few keep the connection busy. More

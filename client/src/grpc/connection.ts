@@ -2,16 +2,16 @@
 
 import { setTimeout } from 'node:timers';
 import { connectivityState } from '@grpc/grpc-js';
-import type { ServerStream, UnaryCall } from '../calls/grpc-calls.ts';
+import { errorFor, TupletError } from '../base/error.ts';
 import { backOffMs } from '../engine/back-off.ts';
 import type { Channel, ChannelEvents } from '../engine/environment.ts';
 import { clientClosed } from '../engine/reasons.ts';
-import { errorFor, TupletError } from '../error.ts';
 import { type CallEvents, type GrpcCall, serverStream } from './call.ts';
 import { random } from './clock.ts';
 import { type DialedClient, handshakeMs } from './dialed-client.ts';
 import type { Dialer } from './dialer.ts';
 import { streamEnded } from './errors.ts';
+import type { ServerStream, UnaryCall } from './grpc-calls.ts';
 import { pause } from './pause.ts';
 import { warnOfRetries } from './retry-warning.ts';
 

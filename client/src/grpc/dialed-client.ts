@@ -10,8 +10,8 @@ import {
 } from '@grpc/grpc-js';
 import { timerMsMax } from '@tuplet/proto';
 import { abortableAddress, watchSockets } from '@tuplet/proto/grpc-internals';
-import { onAbort } from '../calls/on-abort.ts';
-import { TupletError } from '../error.ts';
+import { TupletError } from '../base/error.ts';
+import { onAbort } from '../base/on-abort.ts';
 import { isSocket } from './address.ts';
 import { type CallEvents, GrpcCall } from './call.ts';
 import { streamEnded } from './errors.ts';

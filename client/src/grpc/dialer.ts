@@ -4,7 +4,7 @@ import { checkServerIdentity, createSecureContext, type SecureContext } from 'no
 import { ChannelCredentials, type ChannelOptions, Metadata } from '@grpc/grpc-js';
 import { looksSecret } from '@tuplet/proto';
 import { unrefSockets } from '@tuplet/proto/grpc-internals';
-import { errorFor, messageOf } from '../error.ts';
+import { errorFor, messageOf } from '../base/error.ts';
 import { DialedClient } from './dialed-client.ts';
 import { type FileSource, hostOf, isToken, mayDial, type Security } from './security.ts';
 

@@ -1,8 +1,8 @@
 /** Converts errors of gRPC to `TupletError`, and decides which of them mean a lost connection. */
 import { type StatusObject, status } from '@grpc/grpc-js';
 import { decodeStatus, STATUS_TRAILER } from '@tuplet/proto';
+import { errorFor, type TupletError } from '../base/error.ts';
 import { errorOf } from '../engine/status.ts';
-import { errorFor, type TupletError } from '../error.ts';
 
 /** The codes that gRPC itself reports if a connection cannot be opened or breaks. */
 const brokenCodes: ReadonlySet<number> = new Set([

@@ -1,8 +1,8 @@
 /** Finds the first server of a new client, or says what to do if there is none. */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { timerMsMax } from '@tuplet/proto';
+import { errorFor, TupletError } from '../base/error.ts';
 import { backOffMs } from '../engine/back-off.ts';
-import { errorFor, TupletError } from '../error.ts';
 import { isSocket } from './address.ts';
 import { random } from './clock.ts';
 import { type DialedClient, handshakeMs } from './dialed-client.ts';

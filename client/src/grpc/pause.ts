@@ -1,5 +1,5 @@
 import { clearTimeout, setTimeout } from 'node:timers';
-import { onAbort } from '../calls/on-abort.ts';
+import { onAbort } from '../base/on-abort.ts';
 import { timerMs } from './clock.ts';
 
 /** Resolves after `ms` milliseconds (at most 24 days), or at once when the signal aborts. */

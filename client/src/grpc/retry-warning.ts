@@ -1,5 +1,5 @@
 /** Warns of retries that do not end soon (thresholds.md). */
-import type { TupletError } from '../error.ts';
+import type { TupletError } from '../base/error.ts';
 
 /** Warn after this many failures in a row, which take longer than an election. */
 const failuresMin = 8;

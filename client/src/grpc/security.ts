@@ -3,7 +3,7 @@
  * sent.
  */
 import { isIP } from 'node:net';
-import { type Checks, checkFlag, checkOptions, rejectOption, unchecked } from '../calls/options.ts';
+import { type Checks, checkFlag, checkOptions, rejectOption, unchecked } from '../base/options.ts';
 import { isSocket, type Servers } from './address.ts';
 
 /**

@@ -6,8 +6,8 @@ import {
   receiveMessageOnPort,
   type Worker,
 } from 'node:worker_threads';
+import { messageOf } from '../base/error.ts';
 import type { Lease } from '../engine/engine.ts';
-import { messageOf } from '../error.ts';
 import { jumpMs, sharedMs } from '../grpc/clock.ts';
 import type { Security } from '../grpc/security.ts';
 import { startThread } from './start-thread.ts';

@@ -3,7 +3,6 @@
  * runs then, so a new thread sends them while this one waits.
  */
 import type { AcknowledgeRequest } from '@tuplet/proto/contract';
-import type { UnconfirmedListener } from '../calls/call.ts';
 import { sharedMs } from '../grpc/clock.ts';
 import type { Security } from '../grpc/security.ts';
 import { startThread } from './start-thread.ts';
@@ -74,3 +73,6 @@ function hasStarted(workerData: LastReceiptsInput): boolean {
 function sharedFlag(): Int32Array {
   return new Int32Array(new SharedArrayBuffer(4));
 }
+
+/** Receives the ids of tuples that the program has taken but that other clients may get as well. */
+export type UnconfirmedListener = (tupleIds: readonly number[]) => void;

@@ -1,6 +1,7 @@
 /** Cancels, deletes and redrives jobs of other clients, one by one or all that match a template. */
 import type { ChangeJobsRequestInit } from '@tuplet/proto/contract';
-import { callerOf, thrown } from '../calls/caller.ts';
+import { callerOf, thrown } from '../base/caller.ts';
+import { TupletError } from '../base/error.ts';
 import {
   type CancelOptions,
   type RedriveOptions,
@@ -8,11 +9,10 @@ import {
   rejectOption,
   type SelectOptions,
   toStates,
-} from '../calls/options.ts';
+} from '../base/options.ts';
 import { prepare, toDuration } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import { shortReason } from '../claims/claim-link.ts';
-import { TupletError } from '../error.ts';
+import { shortReason } from '../transactions/changes.ts';
 import { idOf, isVersion, metaOf, type TupleMeta, type TupleReference } from '../tuples/answers.ts';
 import { type MatchedTuple, Union } from '../tuples/matched.ts';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';

@@ -11,8 +11,8 @@ import {
   timestampOfMs,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { type Numbers, nameOf, numbersByName, required } from '../calls/answer-fields.ts';
-import { blamedOn, type Caller } from '../calls/caller.ts';
+import { blamedOn, type Caller } from '../base/caller.ts';
+import { TupletError } from '../base/error.ts';
 import {
   type CallOptions,
   type Checks,
@@ -24,11 +24,11 @@ import {
   rejectOption,
   timeoutOf,
   unchecked,
-} from '../calls/options.ts';
-import { decodeResult } from '../claims/step-results.ts';
-import { TupletError } from '../error.ts';
-import type { NotifyHost } from '../events/notify.ts';
+} from '../base/options.ts';
+import { type Numbers, nameOf, numbersByName, required } from '../calls/answer-fields.ts';
+import type { NotifyHost } from '../calls/space-calls.ts';
 import { asStored, converterOf, type Step, timestampOf, tupleOf } from '../tuples/answers.ts';
+import { decodeResult } from '../tuples/step-results.ts';
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';
 import { toStored, type Writable } from '../tuples/value.ts';
 

@@ -9,7 +9,7 @@ import {
   checkFlag,
   checkText,
   rejectOption,
-} from '../calls/options.ts';
+} from '../base/options.ts';
 import { checkTuples, tupleBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { readPage } from '../grid/queries.ts';

@@ -1,7 +1,7 @@
 /** Shows what jobs and transactions wait for. */
 import { decodeValue, numberOf, type SecondsAndNanos, Timestamp } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { type CallOptions, type Checks, callChecks, checkedCount } from '../calls/options.ts';
+import { type CallOptions, type Checks, callChecks, checkedCount } from '../base/options.ts';
 import { prepare } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { timestampOf, valuesOf } from '../tuples/answers.ts';

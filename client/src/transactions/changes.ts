@@ -1,13 +1,13 @@
 /** Encodes the changes of a transaction. All functions throw if an argument is invalid. */
 import { encodeValue, type Float } from '@tuplet/proto';
-import type { ChangeInit } from '@tuplet/proto/contract';
+import type { ChangeInit, ClaimTokenInit } from '@tuplet/proto/contract';
 import {
   checkField,
   type Field,
   type PutOptions,
   rejectOption,
   type WriteManyOptions,
-} from '../calls/options.ts';
+} from '../base/options.ts';
 import {
   keyBytes,
   prepare,
@@ -15,10 +15,9 @@ import {
   toDuration,
   toNewTuples,
   tupleBytes,
-  valueBytes,
 } from '../calls/request-fields.ts';
-import { type ClaimKey, shortReason, toVersion } from '../claims/claim-link.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
+import { valueBytes } from '../tuples/value.ts';
 
 export function toWrites(tuples: readonly unknown[], options?: WriteManyOptions): ChangeInit[] {
   return toNewTuples(tuples, options).map((value) => ({ kind: { kind: 'write', value } }));
@@ -83,4 +82,22 @@ function positionOf(template: PreparedTemplate, field: Field): number {
   const path = template.pathOf(field);
   if (!/^\d+$/.test(path)) rejectOption('field', field, 'a whole field, not a path into a record');
   return Number(path);
+}
+
+/** The server stores only this many characters of a reason. */
+const reasonCharactersMax = 500;
+
+/** Names a claim. */
+export interface ClaimKey {
+  readonly id: number;
+  readonly token: number;
+}
+
+export function toVersion({ id, token }: ClaimKey): ClaimTokenInit {
+  return { tupleId: id, revision: token };
+}
+
+/** Cuts a long text, and lets Buffer replace invalid characters, so that no error message is rejected. */
+export function shortReason(reason: string): string {
+  return Buffer.from(reason.slice(0, reasonCharactersMax)).toString();
 }

@@ -1,7 +1,8 @@
 /** One run of a transaction's function: sends its reads, and collects their checks and its changes. */
 import { decodeValue, type Float, manyMax } from '@tuplet/proto';
 import { AggregateKind, type ChangeInit, type TransactionInit } from '@tuplet/proto/contract';
-import { failed, type Method, rejected, thrown } from '../calls/caller.ts';
+import { failed, type Method, rejected, thrown } from '../base/caller.ts';
+import { errorFor, TupletError } from '../base/error.ts';
 import {
   type CallOptions,
   type CancelOptions,
@@ -25,7 +26,7 @@ import {
   type WriteManyOptions,
   type WriteOptions,
   waitChecks,
-} from '../calls/options.ts';
+} from '../base/options.ts';
 import {
   allMatches,
   checkTuples,
@@ -36,13 +37,12 @@ import {
 } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { unwinding } from '../calls/unwinding.ts';
-import type { ClaimKey } from '../claims/claim-link.ts';
 import type { Requests, Responses } from '../engine/operation.ts';
-import { errorFor, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { metaOf, tupleOf, tuplesByKey } from '../tuples/answers.ts';
 import { namingOf } from '../tuples/naming.ts';
 import { fromStored, type Value } from '../tuples/value.ts';
+import type { ClaimKey } from './changes.ts';
 import {
   toCancel,
   toComplete,

@@ -1,11 +1,11 @@
 /** Runs the function of a transaction until it commits. */
 import type { ChangeInit, CommitResponse, TransactionInit, WaitInit } from '@tuplet/proto/contract';
-import { rejectOption, shown, timeoutOf } from '../calls/options.ts';
+import { errorFor, TupletError } from '../base/error.ts';
+import { rejectOption, shown, timeoutOf } from '../base/options.ts';
 import { toDuration } from '../calls/request-fields.ts';
 import { transactionScope } from '../calls/scopes.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { timedOut } from '../engine/reasons.ts';
-import { errorFor, TupletError } from '../error.ts';
 import { Matcher, Rest, Union } from '../tuples/matched.ts';
 import { type Interruption, TransactionRun, type Waiting } from './run.ts';
 import type { TransactOptions } from './transaction.ts';

@@ -10,13 +10,13 @@ import type {
   PutOptions,
   WriteManyOptions,
   WriteOptions,
-} from '../calls/options.ts';
-import type { ClaimKey } from '../claims/claim-link.ts';
+} from '../base/options.ts';
 import type { MatchedTuple } from '../tuples/matched.ts';
 import type { Template } from '../tuples/template.ts';
 import type { Named, NewValues } from '../tuples/tuple-type.ts';
 import type { GivenTuple, Storable, TagOrType, WithTag } from '../tuples/typed.ts';
 import type { Value, Writable } from '../tuples/value.ts';
+import type { ClaimKey } from './changes.ts';
 
 /** Options of `Space.transact`. */
 export interface TransactOptions extends CallOptions {

@@ -15,11 +15,11 @@ import type {
   StoredTuple,
   Written as WrittenMessage,
 } from '@tuplet/proto/contract';
-import { stateNumbers, type TupleState } from '../calls/options.ts';
-import { decodeResult } from '../claims/step-results.ts';
-import { errorFor } from '../error.ts';
+import { errorFor } from '../base/error.ts';
+import { stateNumbers, type TupleState } from '../base/options.ts';
 import { newMark } from './mark.ts';
 import { namingOf } from './naming.ts';
+import { decodeResult } from './step-results.ts';
 import type { Converter } from './template.ts';
 import type { Named } from './tuple-type.ts';
 import type { TupleVersion } from './typed.ts';

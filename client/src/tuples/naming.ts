@@ -1,9 +1,9 @@
 /** Converts between objects with named fields and the lists that the server stores. */
 import { isDate } from 'node:util/types';
 import { encodeTemplate, encodeTuple, Kind, kindNames, mostSimilar } from '@tuplet/proto';
-import { type Method, thrown } from '../calls/caller.ts';
-import { rejectOption, shown } from '../calls/options.ts';
-import { errorFor, TupletError } from '../error.ts';
+import { type Method, thrown } from '../base/caller.ts';
+import { errorFor, TupletError } from '../base/error.ts';
+import { rejectOption, shown } from '../base/options.ts';
 import { newMark } from './mark.ts';
 import { type Convert, Matcher, type Names, Nullable, Union } from './matched.ts';
 import { FieldSchema, isSchema } from './schema.ts';

@@ -1,7 +1,7 @@
 /** Checks the values of a named field with a validator such as Zod, Valibot or ArkType. */
 import { isDeepStrictEqual } from 'node:util';
 import { type KindName, Timestamp } from '@tuplet/proto';
-import { errorFor, messageOf, type TupletError } from '../error.ts';
+import { errorFor, messageOf, type TupletError } from '../base/error.ts';
 import { hideUnknown, passUnknown, restoreUnknown } from './unknown-entries.ts';
 import { dateOf, fromStored, isRecord, toStored, type Writable } from './value.ts';
 

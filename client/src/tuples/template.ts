@@ -20,8 +20,8 @@ import {
   type RangeFamily,
   type Timestamp,
 } from '@tuplet/proto';
-import { type Field, rejectOption } from '../calls/options.ts';
-import { errorFor } from '../error.ts';
+import { errorFor } from '../base/error.ts';
+import { type Field, rejectOption } from '../base/options.ts';
 import {
   type Convert,
   type MatchedField,

@@ -1,7 +1,13 @@
 /** Converts JavaScript values to stored ones and back, and rejects those that cannot be stored. */
 import { isDate, isUint8Array } from 'node:util/types';
-import { EncodeError, Float, limits, type Value as StoredValue, Timestamp } from '@tuplet/proto';
-import { errorFor, TupletError } from '../error.ts';
+import {
+  EncodeError,
+  encodeValue,
+  Float,
+  limits,
+  type Value as StoredValue,
+  Timestamp,
+} from '@tuplet/proto';
 
 /**
  * A value in a result. An int is a `number` up to ±(2^53−1), and a `bigint` beyond. A float is a
@@ -152,13 +158,7 @@ export function fromStored(value: StoredValue, isExact = false): Value {
   return record;
 }
 
-/** Returns the error for invalid arguments. The client has sent nothing. */
-export function invalidArgument(error: unknown): TupletError {
-  if (error instanceof TupletError) return error;
-  if (error instanceof EncodeError)
-    return errorFor(error.problem.reason, error.message, {
-      field: error.problem.field || undefined,
-    });
-  // An argument has the wrong type, or a getter in it has thrown.
-  return errorFor('REQUEST_INVALID', `invalid argument: ${error}`, { cause: error });
+/** Encodes a value of the program. Throws EncodeError. */
+export function valueBytes(value: unknown): Uint8Array {
+  return encodeValue(toStored(value as Writable));
 }

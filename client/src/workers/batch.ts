@@ -1,12 +1,12 @@
 /** Calls a handler with a batch of jobs, and gives each job its outcome. */
 
 import { types } from 'node:util';
-import { rejectOption } from '../calls/options.ts';
+import { messageOf } from '../base/error.ts';
+import { rejectOption } from '../base/options.ts';
 import { checkStep } from '../claims/active-claim.ts';
 import type { Claim } from '../claims/claim.ts';
 import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
 import type { StepResult, Returned as StepReturn } from '../claims/steps.ts';
-import { messageOf } from '../error.ts';
 import { readable, type WorkerJob } from './worker-job.ts';
 import type { Results, Returned } from './worker-options.ts';
 

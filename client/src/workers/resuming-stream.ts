@@ -13,12 +13,12 @@ import {
   WorkResponse,
   type WorkStartInit,
 } from '@tuplet/proto/contract';
+import { errorFor, TupletError } from '../base/error.ts';
 import { backOffMs } from '../engine/back-off.ts';
 import type { EngineRandom } from '../engine/environment.ts';
 import { clientClosed, tooLarge } from '../engine/reasons.ts';
 import { type PacedRequest, SlowStart, undeliverable } from '../engine/slow-start.ts';
 import { errorOf } from '../engine/status.ts';
-import { errorFor, TupletError } from '../error.ts';
 import type { CallEvents } from '../grpc/call.ts';
 import type { WorkChannel } from '../grpc/connection.ts';
 import { warnOfRetries } from '../grpc/retry-warning.ts';

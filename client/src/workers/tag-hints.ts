@@ -2,8 +2,8 @@
 import { areTagsAlike, countedTagsMax, type PatternSpec } from '@tuplet/proto';
 import type { Admin } from '../admin/admin.ts';
 import type { ClusterDescription, TagLoad } from '../admin/cluster.ts';
-import { TupletError } from '../error.ts';
-import { warnOnce } from '../warn-once.ts';
+import { TupletError } from '../base/error.ts';
+import { warnOnce } from '../base/warn-once.ts';
 
 /** The pauses before the checks of a worker, in ms. Each check asks all nodes, so they end after 10 minutes. */
 const pausesMs = [5_000, 10_000, 20_000, 40_000, 80_000, 160_000, 320_000];

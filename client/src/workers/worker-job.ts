@@ -6,18 +6,18 @@ import type {
   SettlementInit,
   TransactionInit,
 } from '@tuplet/proto/contract';
-import type { CallOptions } from '../calls/options.ts';
+import { messageOf, TupletError } from '../base/error.ts';
+import type { CallOptions } from '../base/options.ts';
 import { isTupleList } from '../calls/request-fields.ts';
 import type { HandlerScope } from '../calls/scopes.ts';
 import { timeLeft, withinTimeout } from '../calls/time-left.ts';
+import { tagOf } from '../calls/traces.ts';
 import { ActiveClaim } from '../claims/active-claim.ts';
 import type { ClaimCalls } from '../claims/claim-calls.ts';
 import { type ClaimLink, type ClaimWorker, leavesClaim } from '../claims/claim-link.ts';
 import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
 import type { Suspension } from '../claims/suspension.ts';
-import { messageOf, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
-import { tagOf } from '../tracing/traces.ts';
 import { firstField, mismatchOf } from '../tuples/naming.ts';
 import type { ResumingStream } from './resuming-stream.ts';
 import type { WorkerOptions } from './worker-options.ts';

@@ -4,7 +4,8 @@ import { setImmediate } from 'node:timers';
 import { encodeTemplate, Fifo, manyMax, readStatus } from '@tuplet/proto';
 import type { Assignment, ClaimToken, WorkStartInit } from '@tuplet/proto/contract';
 import type { Admin } from '../admin/admin.ts';
-import { blamedOn, type Caller } from '../calls/caller.ts';
+import { blamedOn, type Caller } from '../base/caller.ts';
+import { TupletError } from '../base/error.ts';
 import {
   type Checks,
   checkedCount,
@@ -14,7 +15,8 @@ import {
   checkOptions,
   claimChecks,
   rejectOption,
-} from '../calls/options.ts';
+} from '../base/options.ts';
+import { warnOnce } from '../base/warn-once.ts';
 import { toDuration } from '../calls/request-fields.ts';
 import { type HandlerScope, handlerScope } from '../calls/scopes.ts';
 import type { ActiveClaim } from '../claims/active-claim.ts';
@@ -23,11 +25,9 @@ import { BatchFailure, Failure, Postponement } from '../claims/failure.ts';
 import type { Lease } from '../engine/engine.ts';
 import { claimLost } from '../engine/reasons.ts';
 import { errorOf } from '../engine/status.ts';
-import { TupletError } from '../error.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { tupleOf } from '../tuples/answers.ts';
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';
-import { warnOnce } from '../warn-once.ts';
 import { type BatchHandler, runBatch } from './batch.ts';
 import { ResumingStream, type StreamHost } from './resuming-stream.ts';
 import { watchTags } from './tag-hints.ts';

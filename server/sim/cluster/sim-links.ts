@@ -1,5 +1,5 @@
 /**
- * The links between the nodes of a simulated cluster, with the guarantees of `node/network/connections/LINKS.md`.
+ * The links between the nodes of a simulated cluster, with the guarantees of `node/network/connections/DESIGN.md`.
  */
 import type { NodeId } from '../../src/base/ids.ts';
 import { Lane, snapshotLane } from '../../src/node/network/connections/lane.ts';

@@ -125,16 +125,16 @@ export const mergeMutants: readonly Mutant[] = [
       'false',
     ),
   ]),
-  ...killedBy(`${node}/host/test/replicas.test.js`, [
+  ...killedBy(`${node}/replicas/test/local-replicas.test.js`, [
     one(
       'M8: a restarted node creates a removed replica again',
-      `${node}/host/replicas.js`,
+      `${node}/replicas/local-replicas.js`,
       "known.state === 'living' && !isRunning",
       '!isRunning',
     ),
     one(
       'M8: a node creates two replicas of a partition at once',
-      `${node}/host/replicas.js`,
+      `${node}/replicas/local-replicas.js`,
       'this.#queues.get(partition) ?? Promise.resolve()',
       'Promise.resolve()',
     ),
@@ -148,7 +148,7 @@ export const mergeMutants: readonly Mutant[] = [
     ),
     one(
       'Y10: a stream passes a merge before it has read the child',
-      `${node}/notify/notify.js`,
+      `${node}/calls/notify/notify.js`,
       'child?.hasEnded === false',
       'false',
     ),

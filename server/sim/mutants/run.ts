@@ -54,7 +54,7 @@ class Copy {
 
   constructor(options: Pick<Options, 'seconds' | 'tests'>) {
     this.#options = options;
-    for (const name of ['proto', 'client', 'client/tools', 'server']) {
+    for (const name of ['proto', 'client', 'server']) {
       mkdirSync(join(this.folder, name));
       cpSync(join(root, name, 'package.json'), join(this.folder, name, 'package.json'));
       cpSync(join(root, name, 'dist'), join(this.folder, name, 'dist'), { recursive: true });

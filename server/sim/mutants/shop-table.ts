@@ -82,7 +82,7 @@ export const shopMutants: readonly Mutant[] = [
   ),
   one(
     'removed jobs stay in a history',
-    `${partition}/jobs/history/finished-jobs.js`,
+    `${partition}/jobs/finished-jobs.js`,
     'this.#spaces.get(command.space)?.remove(command) === true',
     'true',
   ),

@@ -4,15 +4,15 @@ import { type Mutant, tested } from './table.ts';
 
 const node = 'server/dist/src/node';
 const lineage = 'server/dist/src/core/cluster/lineage.js';
-const group = `${node}/groups/partition-group.js`;
-const splitter = `${node}/host/splitter.js`;
+const group = `${node}/replicas/raft-groups/partition-group.js`;
+const splitter = `${node}/replicas/splitter.js`;
 const division = `${partition}/splits/division.js`;
 const forward = `${partition}/splits/forward.js`;
 const clusterMap = 'server/dist/src/core/cluster/cluster-map.js';
 const blockers = `${partition}/splits/blockers.js`;
-const notifyStart = `${node}/notify/notify-start.js`;
+const notifyStart = `${node}/calls/notify/notify-start.js`;
 const procedures = `${node}/router/procedures`;
-const notify = `${node}/notify/notify.js`;
+const notify = `${node}/calls/notify/notify.js`;
 
 export function one(name: string, file: string, find: string, replace: string): Mutant {
   return { name, world: 'cluster', profile: 'splits', edits: [{ file, find, replace }] };
@@ -26,7 +26,7 @@ export const splitMutants: readonly Mutant[] = [
   // Y1
   one(
     'a child votes before its state is on disk',
-    `${node}/recovery/restoring.js`,
+    `${node}/replicas/recovery/restore-replica.js`,
     'await writeSnapshot(state, mark, { origin, around })',
     '0',
   ),
@@ -38,7 +38,7 @@ export const splitMutants: readonly Mutant[] = [
   ),
   one(
     'a replica that applies a split again overwrites the child',
-    `${node}/host/replicas.js`,
+    `${node}/replicas/local-replicas.js`,
     "known.state === 'living' && !isRunning",
     "known.state === 'living'",
   ),
@@ -99,7 +99,7 @@ export const splitMutants: readonly Mutant[] = [
   ),
   one(
     'a take begins again after a split while it accepts an offer',
-    `${node}/router/kinds/offered-take.js`,
+    `${node}/calls/router/takes/offered-take.js`,
     'if (this.#acceptance === undefined)\n            return false;',
     'return false;',
   ),
@@ -164,7 +164,7 @@ export const splitMutants: readonly Mutant[] = [
   ),
   one(
     'a stream lists the tuples of a child again',
-    `${node}/notify/relatives.js`,
+    `${node}/calls/notify/relatives.js`,
     'position: 0, listed, layout, sides };',
     'position: 0, listed: 0, layout, sides };',
   ),
@@ -229,7 +229,7 @@ export const splitMutants: readonly Mutant[] = [
       'if (false)',
     ),
   ]),
-  ...killedBy(`${node}/groups/test/partition-group.test.js`, [
+  ...killedBy(`${node}/replicas/raft-groups/test/partition-group.test.js`, [
     one(
       'a parent writes a snapshot before its split is published',
       group,
@@ -259,18 +259,18 @@ export const splitMutants: readonly Mutant[] = [
       'this.all.set(linked.number, linked);',
     ),
   ]),
-  ...killedBy(`${node}/router/test/router.test.js`, [
+  ...killedBy(`${node}/calls/router/test/router.test.js`, [
     one(
       'a router rejects a revision of a child that it does not know yet',
-      `${node}/router/router.js`,
+      `${node}/calls/router/router.js`,
       'unknownPartition > 0 &&',
       'false &&',
     ),
   ]),
-  ...killedBy(`${node}/peers/requests/test/snapshot-cluster.test.js`, [
+  ...killedBy(`${node}/network/requests/test/snapshot-cluster.test.js`, [
     one(
       'a backup has partitions from before and after a split',
-      `${node}/peers/requests/snapshot-cluster.js`,
+      `${node}/network/requests/snapshot-cluster.js`,
       'Math.max(0, ...answers.map(([, begun]) => begun?.layout ?? 0)) !== layout',
       'false',
     ),
@@ -300,7 +300,7 @@ export const splitMutants: readonly Mutant[] = [
     ),
     one(
       'a search of the history asks only the newer partitions',
-      `${node}/job-history/history-page.js`,
+      `${node}/calls/history-page.js`,
       'start(lineage.groups)',
       'start(lineage.groups.slice(1))',
     ),

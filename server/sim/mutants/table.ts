@@ -444,7 +444,7 @@ function ofStorage(name: string, file: string, ...changes: readonly [string, str
 const storageMutants: readonly Mutant[] = [
   ofStorage(
     'the log continues after a torn tail',
-    'recovery.js',
+    'open-log.js',
     ['await trimTail(disk, walk.tornTail())', '[]'],
     [
       'bytes: made }, offset: this.#tailOffset };',
@@ -454,15 +454,15 @@ const storageMutants: readonly Mutant[] = [
   // The watermark would detect this, too.
   ofStorage(
     'recovery removes damage in the middle of the log',
-    'recovery.js',
+    'open-log.js',
     ['frame !== undefined && frame.durable > this.#sequence', 'false'],
     ['!isWhole || this.#sequence < sequence', '!isWhole'],
   ),
-  ofStorage('a shortened segment is treated as a torn tail', 'recovery.js', [
+  ofStorage('a shortened segment is treated as a torn tail', 'open-log.js', [
     '>= segmentBytes;',
     '>= 0;',
   ]),
-  ofStorage('a log that lost all its frames is treated as new', 'recovery.js', [
+  ofStorage('a log that lost all its frames is treated as new', 'open-log.js', [
     'if (watermark.sequence === 0)',
     'if (watermark.sequence === 0 || this.#sequence === 0)',
   ]),

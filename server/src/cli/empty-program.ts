@@ -1,9 +1,10 @@
 /** Creates the command line of `tuplet` without commands: how it prints errors and exits. */
 import { shortMessage } from '@tuplet/proto';
-import { exitCodes, exitCodesHelp } from '@tuplet/tools/exit';
-import { say } from '@tuplet/tools/terminal';
 import { Command } from 'commander';
+import { exitCodes } from '../base/exit-codes.ts';
 import { version } from '../node/system/version.ts';
+import { exitCodesHelp } from './terminal/exit.ts';
+import { say } from './terminal/terminal.ts';
 
 export function emptyProgram(): Command {
   const program = new Command('tuplet')

@@ -2,10 +2,10 @@
 /** The first file that the `tuplet` command runs. */
 import module from 'node:module';
 import { fileURLToPath } from 'node:url';
-import { rejectDebugger, tolerateClosedTerminal } from '@tuplet/tools/signals';
-import { print } from '@tuplet/tools/terminal';
 import { version } from '../node/system/version.ts';
 import { levels, levelsText } from '../schema/levels.ts';
+import { rejectDebugger, tolerateClosedTerminal } from './terminal/signals.ts';
+import { print } from './terminal/terminal.ts';
 
 rejectDebugger();
 tolerateClosedTerminal();
@@ -24,10 +24,10 @@ if (args.length === 1 && args[0] === '--version') {
 }
 // The processes of `tuplet run`, of `tuplet serve --processes` and of Python's `open` need none of the commands.
 else if (args[0] === 'run-process' && process.send !== undefined)
-  await (await import('@tuplet/tools/run/unit-process')).runUnitProcess(args[1] ?? '');
+  await (await import('./run/unit-process.ts')).runUnitProcess(args[1] ?? '');
 else if (args[0] === 'serve-process' && process.send !== undefined)
-  await (await import('./processes/node-process.ts')).runNodeProcess();
+  await (await import('./serve-processes/node-process.ts')).runNodeProcess();
 else if (args[0] === 'open-process' && args.length === 3)
-  await (await import('../embedded/open-process.ts')).runOpenProcess(args[1] ?? '', args[2] ?? '');
+  await (await import('./commands/open-process.ts')).runOpenProcess(args[1] ?? '', args[2] ?? '');
 // Loading the commands takes several times as long as the rest.
 else await (await import('./run-tuplet.ts')).runTuplet(args);

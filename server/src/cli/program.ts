@@ -1,33 +1,31 @@
 /** All commands of `tuplet`, in the groups of its help. */
-import { addAccessCommands } from '@tuplet/tools/commands/access-commands';
-import { addApply } from '@tuplet/tools/commands/apply-command';
-import { addDefine } from '@tuplet/tools/commands/define-command';
-import { addExplain } from '@tuplet/tools/commands/explain-command';
-import { addHistory } from '@tuplet/tools/commands/history-command';
-import { addJobsCommands } from '@tuplet/tools/commands/jobs-commands';
-import { addKeyCommands } from '@tuplet/tools/commands/key-commands';
-import { addMcp } from '@tuplet/tools/commands/mcp-command';
-import { addNotifyCommand } from '@tuplet/tools/commands/notify-command';
-import { addReaderCommands } from '@tuplet/tools/commands/reader-commands';
-import { addRun } from '@tuplet/tools/commands/run-command';
-import { addScaler } from '@tuplet/tools/commands/scaler-command';
-import { addScheduleCommands } from '@tuplet/tools/commands/schedule-commands';
-import { addSpaceCommands } from '@tuplet/tools/commands/space-commands';
-import { addSupport } from '@tuplet/tools/commands/support-command';
-import { addTop } from '@tuplet/tools/commands/top-command';
-import { addTupleCommands } from '@tuplet/tools/commands/tuple-commands';
-import { addWaiting } from '@tuplet/tools/commands/waiting-command';
-import { addWork } from '@tuplet/tools/commands/work-command';
+
 import type { Command } from 'commander';
+import { addAccessCommands } from './commands/access-commands.ts';
+import { addApply } from './commands/apply-command.ts';
 import { addBackup } from './commands/backup-command.ts';
 import { addClusterCommands } from './commands/cluster-commands.ts';
 import { addConsole } from './commands/console-command.ts';
+import { addDefine } from './commands/define-command.ts';
+import { addExplain } from './commands/explain-command.ts';
 import { addExportCommands } from './commands/export-commands.ts';
-import { addServe } from './commands/serve.ts';
+import { addHistory } from './commands/history-command.ts';
+import { addJobsCommands } from './commands/jobs-commands.ts';
+import { addKeyCommands } from './commands/key-commands.ts';
+import { addMcp } from './commands/mcp-command.ts';
+import { addNotifyCommand } from './commands/notify-command.ts';
+import { addReaderCommands } from './commands/reader-commands.ts';
+import { addRun } from './commands/run-command.ts';
+import { addScaler } from './commands/scaler-command.ts';
+import { addScheduleCommands } from './commands/schedule-commands.ts';
+import { addServe } from './commands/serve-command.ts';
+import { addSpaceCommands } from './commands/space-commands.ts';
+import { addSupport } from './commands/support-command.ts';
+import { addTop } from './commands/top-command.ts';
+import { addTupleCommands } from './commands/tuple-commands.ts';
+import { addWaiting } from './commands/waiting-command.ts';
+import { addWork } from './commands/work-command.ts';
 import { emptyProgram } from './empty-program.ts';
-
-/** Most commands do not need it, and start faster without. */
-const loadServer = () => import('./server-knowledge.ts');
 
 const examples = `
 Examples:
@@ -61,7 +59,7 @@ export function tupletProgram(): Command {
   program.commandsGroup('Spaces and access:');
   addSpaceCommands(program);
   addAccessCommands(program);
-  addApply(program, loadServer);
+  addApply(program);
 
   program.commandsGroup('Servers:');
   addServe(program);

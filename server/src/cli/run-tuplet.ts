@@ -1,10 +1,11 @@
 /** Runs the command line of `tuplet`, and handles errors of its output. */
-import { exitCodes } from '@tuplet/tools/exit';
-import { say } from '@tuplet/tools/terminal';
-import { clientVariables } from '@tuplet/tools/variables';
+
 import type { Command } from 'commander';
+import { exitCodes } from '../base/exit-codes.ts';
 import { argumentProblem } from './arguments.ts';
+import { clientVariables } from './connection/environment-variables.ts';
 import { emptyProgram } from './empty-program.ts';
+import { say } from './terminal/terminal.ts';
 
 /** Runs the command line with these arguments. */
 export async function runTuplet(args: readonly string[]): Promise<void> {
@@ -23,9 +24,9 @@ export async function runTuplet(args: readonly string[]): Promise<void> {
 /** Servers, and the commands that scripts run most often, start faster without the other commands. */
 async function programFor(name: string): Promise<Command> {
   const program = emptyProgram();
-  if (name === 'serve') (await import('./commands/serve.ts')).addServe(program);
+  if (name === 'serve') (await import('./commands/serve-command.ts')).addServe(program);
   else if (['write', 'read', 'take', 'count'].includes(name))
-    (await import('@tuplet/tools/commands/tuple-commands')).addTupleCommands(program);
+    (await import('./commands/tuple-commands.ts')).addTupleCommands(program);
   else return (await import('./program.ts')).tupletProgram();
   return program;
 }

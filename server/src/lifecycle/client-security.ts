@@ -9,7 +9,7 @@ import {
 } from '../edge/access/access-control.ts';
 import { AdminTokens } from '../edge/access/admin-tokens.ts';
 import type { JsonWebTokenOptions } from '../edge/access/json-web-tokens.ts';
-import type { ClientTls } from '../edge/api/client-port.ts';
+import type { ClientTls } from '../edge/gateway/client-port.ts';
 import type { Monitor } from '../edge/monitoring/monitor.ts';
 import type { Router } from '../node/calls/router/router.ts';
 import { type CertificateUse, certificatesFrom } from '../node/network/tls/certificate-files.ts';

@@ -5,7 +5,7 @@ import type { Logger } from 'pino';
 import type { Clock } from '../base/environment.ts';
 import type { GroupId, NodeId } from '../base/ids.ts';
 import { Role } from '../core/raft/state.ts';
-import type { GatewayOptions } from '../edge/api/gateway.ts';
+import type { GatewayOptions } from '../edge/gateway/gateway.ts';
 import type { Alarm, AlarmKind } from '../edge/monitoring/alarms.ts';
 import type { Rejection } from '../node/network/connections/handshake.ts';
 import type { HostEvent } from '../node/replicas/context/host-event.ts';

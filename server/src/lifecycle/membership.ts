@@ -15,7 +15,7 @@ import type { ClusterMap } from '../core/cluster/cluster-map.ts';
 import { shareMachine } from '../core/cluster/machines.ts';
 import { numberProblem } from '../core/cluster/nodes.ts';
 import { mapGroup } from '../core/cluster/placements.ts';
-import type { ClusterPorts } from '../edge/api/admin/cluster-admin.ts';
+import type { ClusterPorts } from '../edge/admin/cluster-admin.ts';
 import type { Monitor, ServingNode } from '../edge/monitoring/monitor.ts';
 import { levelRejection } from '../node/network/connections/handshake.ts';
 import { PeerLinks } from '../node/network/connections/peer-links.ts';

@@ -8,6 +8,7 @@ import { type Logger, pino } from 'pino';
 import { addressOf, advertisedAddress, defaultListen, isLoopback } from '../base/address.ts';
 import { type Cancel, type Clock, type Disk, DiskError, type Random } from '../base/environment.ts';
 import { every } from '../base/every.ts';
+import { exitCodes } from '../base/exit-codes.ts';
 import { routerIds } from '../base/ids.ts';
 import {
   connectionsMax,
@@ -18,9 +19,9 @@ import {
 } from '../base/limits.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
 import type { PartitionState } from '../core/partition/partition-state.ts';
-import type { Diagnostics } from '../edge/api/admin/admin-streams.ts';
-import type { ClusterPorts } from '../edge/api/admin/cluster-admin.ts';
-import { Gateway, type GatewayLimits, type GatewayOptions } from '../edge/api/gateway.ts';
+import type { Diagnostics } from '../edge/admin/admin-streams.ts';
+import type { ClusterPorts } from '../edge/admin/cluster-admin.ts';
+import { Gateway, type GatewayLimits, type GatewayOptions } from '../edge/gateway/gateway.ts';
 import { Alarms } from '../edge/monitoring/alarms.ts';
 import { Monitor } from '../edge/monitoring/monitor.ts';
 import type { Pages } from '../edge/monitoring/operator-port.ts';
@@ -47,7 +48,7 @@ import { diskBytesOf, smallDiskWarning } from '../node/system/disk-size.ts';
 import { MemoryLimit, memoryBytesDefault, memoryTaken } from '../node/system/memory-limit.ts';
 import { connectionsAllowed } from '../node/system/open-files.ts';
 import { hostRandom } from '../node/system/random.ts';
-import { permanentExitCode, restoredBefore, StartError } from '../node/system/start-error.ts';
+import { restoredBefore, StartError } from '../node/system/start-error.ts';
 import { version } from '../node/system/version.ts';
 import type { NodeRecord } from '../schema/gen/map.ts';
 import type { Sibling } from './address-book.ts';
@@ -138,7 +139,7 @@ export interface ClusterOptions extends Omit<PeerPort, 'credentials' | 'heartbea
   readonly heartbeatMs?: number;
   /**
    * Called when the cluster has removed this node, or when another process runs as the same node.
-   * This process must then exit. Default: log the message and exit with `permanentExitCode`.
+   * This process must then exit. Default: log the message and exit with `exitCodes.permanent`.
    */
   readonly onExpelled?: (message: string) => void;
   /**
@@ -918,7 +919,7 @@ function dataDirOf({ dataDir }: NodeOptions): string {
 
 function endExpelled(logger: Logger, message: string): never {
   logger.fatal(message);
-  process.exit(permanentExitCode);
+  process.exit(exitCodes.permanent);
 }
 
 function endProcess(logger: Logger, error: Error): void {

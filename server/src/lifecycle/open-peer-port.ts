@@ -2,7 +2,7 @@
 import { addressOf, advertisedAddress, isLoopback, withPort } from '../base/address.ts';
 import { InvariantError } from '../base/assert.ts';
 import { raftTickMs } from '../base/limits.ts';
-import type { ClusterPorts } from '../edge/api/admin/cluster-admin.ts';
+import type { ClusterPorts } from '../edge/admin/cluster-admin.ts';
 import type { PeerCredentials } from '../node/network/tls/peer-credentials.ts';
 import { type Failure, invalid } from '../schema/failure.ts';
 import type { Membership } from './membership.ts';

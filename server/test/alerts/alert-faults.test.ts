@@ -16,7 +16,7 @@ import { t as m, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { dataFormat } from '../../src/base/format-error.ts';
 import type { NodeId } from '../../src/base/ids.ts';
-import { memoryBytesMin } from '../../src/cli/serve-options.ts';
+import { memoryBytesMin } from '../../src/cli/serve/serve-options.ts';
 import { encodeHello } from '../../src/node/network/connections/peer-codec.ts';
 import { version as currentVersion } from '../../src/node/system/version.ts';
 import type { Hello } from '../../src/schema/gen/peer.ts';

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { t as m } from '@tuplet/client';
 import test from 'ava';
-import { memoryBytesMin } from '../../src/cli/serve-options.ts';
+import { memoryBytesMin } from '../../src/cli/serve/serve-options.ts';
 import { connect } from '../patient-client.ts';
 import { runCommand } from '../process/command.ts';
 import { ServerCluster } from './server-cluster.ts';

@@ -1,9 +1,9 @@
 /** Runs what the console copies as code. */
 import { t as m, metaOf } from '@tuplet/client';
-import { consoleCalls } from '@tuplet/tools/console/calls';
-import { Feed } from '@tuplet/tools/console/feed';
-import { printable } from '@tuplet/tools/terminal';
 import test from 'ava';
+import { consoleCalls } from '../../src/cli/console/calls.ts';
+import { Feed } from '../../src/cli/console/feed.ts';
+import { printable } from '../../src/cli/terminal/terminal.ts';
 import { runBlock } from '../code-blocks.ts';
 import { startHouse } from '../contract/house.ts';
 

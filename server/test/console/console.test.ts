@@ -6,11 +6,11 @@
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { connect, t as m, metaOf } from '@tuplet/client';
-import { consoleCalls } from '@tuplet/tools/console/calls';
-import { Feed } from '@tuplet/tools/console/feed';
 import test, { type ExecutionContext } from 'ava';
 import axe from 'axe-core';
 import { chromium } from 'playwright-core';
+import { consoleCalls } from '../../src/cli/console/calls.ts';
+import { Feed } from '../../src/cli/console/feed.ts';
 import { startCommand } from '../process/command.ts';
 import { repositoryRoot } from '../repository.ts';
 import { Authority } from '../transport/authority.ts';

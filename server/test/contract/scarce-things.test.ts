@@ -4,7 +4,7 @@ import { templateBytes } from '@tuplet/client/internal';
 import test from 'ava';
 import { present } from '../../src/base/assert.ts';
 import type { TupleId } from '../../src/base/ids.ts';
-import { decodePlace, encodePlace } from '../../src/edge/api/check-codec.ts';
+import { decodePlace, encodePlace } from '../../src/edge/codecs/check-codec.ts';
 import type { Place } from '../../src/schema/gen/log.ts';
 import { methods } from '../gateway/client.ts';
 import { type House, jobs, shareNodes, startHouse } from './house.ts';

@@ -1,7 +1,7 @@
 /** What `space.waitQueues` shows of the jobs and calls that wait. */
 import { t as m, metaOf, type Space, type Template, type WaitQueue } from '@tuplet/client';
-import { formatTemplate } from '@tuplet/tools/language/format-template';
 import test, { type ExecutionContext } from 'ava';
+import { formatTemplate } from '../../src/cli/language/format-template.ts';
 import { eventuallyLike, splitTag, startHouse } from './house.ts';
 
 const record = { key: 1, unique: true } as const;

@@ -2,7 +2,7 @@
 import { encodeTemplate, encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { present } from '../../src/base/assert.ts';
-import { decodeChecks, encodeCheck } from '../../src/edge/api/check-codec.ts';
+import { decodeChecks, encodeCheck } from '../../src/edge/codecs/check-codec.ts';
 import { decodeCursor, encodeCursor } from '../../src/node/calls/notify/cursor.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import { type BareClient, committing, methods } from './client.ts';

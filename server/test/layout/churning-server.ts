@@ -1,6 +1,6 @@
 /** `tuplet serve` with partitions that split and merge all the time. The rest is the real server. */
 import { Command } from 'commander';
-import { addServe } from '../../src/cli/commands/serve.ts';
+import { addServe } from '../../src/cli/commands/serve-command.ts';
 import { churn } from './churn.ts';
 
 /** Each node pauses for up to this many ms between two changes. */

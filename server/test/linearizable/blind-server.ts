@@ -24,7 +24,7 @@ if (isMainThread) {
   // End with the test.
   process.on('disconnect', () => process.exit(2));
   const { Command } = await import('commander');
-  const { addServe } = await import('../../src/cli/commands/serve.ts');
+  const { addServe } = await import('../../src/cli/commands/serve-command.ts');
   const program = new Command('blind-server');
   addServe(program, async () => ({}));
   await program.parseAsync();

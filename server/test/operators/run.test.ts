@@ -1,4 +1,4 @@
-/** `tuplet run` with real processes. client/tools/src/run/test/unit.test.ts tests how soon it decides. */
+/** `tuplet run` with real processes. server/src/cli/run/test/unit.test.ts tests how soon it decides. */
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

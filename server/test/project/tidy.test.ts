@@ -1,25 +1,10 @@
-import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { readdirSync, statSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { errorRows, GrpcCode } from '@tuplet/proto';
 import test from 'ava';
 import { repositoryRoot } from '../repository.ts';
-
-/** Every file in a folder, except built, generated and installed ones. */
-function files(folder: string): string[] {
-  return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
-    if (
-      ['node_modules', 'dist', 'build', 'gen', 'target', '.git', 'tuplet-data'].includes(entry.name)
-    )
-      return [];
-    const path = join(folder, entry.name);
-    return entry.isDirectory() ? files(path) : [path];
-  });
-}
-
-const all = files(repositoryRoot).map((path) => relative(repositoryRoot, path));
-const text = (path: string): string => readFileSync(join(repositoryRoot, path), 'utf8');
-const isTest = (path: string): boolean => path.endsWith('.test.ts');
+import { all, isTest, text } from './files.ts';
 
 /** The lines of these files that match a pattern, as `file:line: text`. */
 function hits(paths: readonly string[], pattern: RegExp): string[] {
@@ -30,12 +15,6 @@ function hits(paths: readonly string[], pattern: RegExp): string[] {
         pattern.test(line) ? [`${path}:${index + 1}: ${line.trim()}`] : [],
       ),
   );
-}
-
-/** The files of this repository that a file imports by their paths. */
-function relativeImports(path: string): string[] {
-  const imports = [...text(path).matchAll(/(?:from|import\() ?'(\.[^']+)'/g)];
-  return imports.map(([, target = '']) => join(dirname(path), target));
 }
 
 const core = all.filter((path) =>
@@ -52,86 +31,6 @@ test('the core has no promises, no randomness and no clock of its own', (t) => {
     [],
   );
   t.true(pure.length > 0);
-});
-
-/** The layers of the server, the lowest first. A file imports only from its own layer and lower ones. */
-const layers = ['base', 'schema', 'core', 'node', 'edge', 'lifecycle', 'cli', 'embedded'];
-
-test('no import of the server runs upwards', (t) => {
-  const layerOf = (path: string): number => layers.indexOf(path.split('/')[2] ?? '');
-  const sources = all.filter(
-    (path) => /^server\/src\/\w+\/.*\.tsx?$/.test(path) && !isTest(path) && !/\/test\//.test(path),
-  );
-  t.deepEqual(
-    sources.filter((path) => layerOf(path) < 0),
-    [],
-  );
-  // The first file of the command only chooses what to run, and no file imports it.
-  const layered = sources.filter((path) => path !== 'server/src/cli/main.ts');
-  const upwards = layered.flatMap((path) =>
-    relativeImports(path)
-      .filter((target) => layerOf(target) > layerOf(path))
-      .map((target) => `${path} imports ${target}`),
-  );
-  t.deepEqual(upwards, []);
-});
-
-/** The folders of a partition and of its leader, the lowest first. A dot stands for the files beside them. */
-const folderOrders = {
-  'server/src/core/partition':
-    'store events tuples sessions jobs grid transactions splits . snapshot',
-  'server/src/core/partition-leader':
-    'search wait-queue context sessions tuples events jobs grid waiters inspection transactions splits .',
-};
-
-for (const [root, order] of Object.entries(folderOrders))
-  test(`the folders of ${root} import in one direction`, (t) => {
-    const isInside = (path: string): boolean => path.startsWith(`${root}/`);
-    const rankOf = (path: string): number =>
-      order.split(' ').indexOf(dirname(relative(root, path)).split('/')[0] ?? '');
-    const sources = all.filter(
-      (path) => isInside(path) && path.endsWith('.ts') && !path.includes('/test/'),
-    );
-    for (const path of sources) {
-      t.not(rankOf(path), -1, `${path} is in an unknown folder`);
-      const upwards = relativeImports(path).filter(
-        (to) => isInside(to) && rankOf(to) > rankOf(path),
-      );
-      t.deepEqual(upwards, [], path);
-    }
-  });
-
-test('the tools import nothing of the server, only the SDK', (t) => {
-  const tools = all.filter((path) => /^client\/tools\/src\/.*\.tsx?$/.test(path));
-  t.true(tools.length > 0);
-  const outside = tools.flatMap((path) =>
-    // An indented import is an example in a help text.
-    [...text(path).matchAll(/(?:^\S.*from|import\() ?'([^']+)'/gm)]
-      .map(([, target = '']) => target)
-      .filter((target) =>
-        target.startsWith('.')
-          ? !join(dirname(path), target).startsWith('client/tools/src/')
-          : /^(@tuplet\/(?!client(\/admin|\/internal)?$|proto$|proto\/)|tuplet)/.test(target),
-      )
-      .map((target) => `${path} imports ${target}`),
-  );
-  t.deepEqual(outside, []);
-});
-
-test('the files of the SDK import each other without a circle, except inside its engine', (t) => {
-  const importsOf = (path: string): string[] =>
-    relativeImports(path).filter(
-      (target) => ![path, target].every((each) => each.includes('/engine/')),
-    );
-  const sources = all.filter((path) => /^client\/src\/.*\.ts$/.test(path) && !isTest(path));
-  t.true(sources.length > 50);
-  const isInCircle = (path: string): boolean => {
-    // A loop over a set also visits the elements that are added meanwhile.
-    const reached = new Set(importsOf(path));
-    for (const each of reached) for (const next of importsOf(each)) reached.add(next);
-    return reached.has(path);
-  };
-  t.deepEqual(sources.filter(isInCircle), []);
 });
 
 test('each test file belongs to one suite, and CI runs the suites', async (t) => {
@@ -172,12 +71,12 @@ test('no two exported classes have the same name', (t) => {
 test('all output of the command line is escaped, so that data cannot control the terminal', (t) => {
   // The page of the console runs in a browser.
   const program = all.filter(
-    (path) => /^(server|client\/tools)\/src\/(?!console\/page\/)/.test(path) && !isTest(path),
+    (path) => /^server\/src\/(?!cli\/console\/page\/)/.test(path) && !isTest(path),
   );
   // A backtick begins the text of a program for users, which can print directly.
   const direct = hits(program, /(?<!`)\b(std(out|err)\.write|console\.)/);
   t.deepEqual(
-    direct.filter((hit) => !hit.startsWith('client/tools/src/terminal.ts:')),
+    direct.filter((hit) => !hit.startsWith('server/src/cli/terminal/terminal.ts:')),
     [],
   );
 });
@@ -206,7 +105,7 @@ test('every reason in errors.json is used exactly where its row says', (t) => {
       .filter((path) => folder.test(path) && path.endsWith('.ts') && !isTest(path))
       .map(text)
       .join('\n');
-  const server = sources(/^(server|client\/tools|proto)\/src\//);
+  const server = sources(/^(server|proto)\/src\//);
   const client = sources(/^client\/src\//);
   const wrong = Object.entries(errorRows).filter(([reason, { by }]) => {
     if (by === 'server') return !server.includes(`'${reason}'`);
@@ -222,7 +121,7 @@ test('every reason in errors.json is used exactly where its row says', (t) => {
 
 test('a number that only one file of the product uses is not exported', (t) => {
   const sources = all
-    .filter((path) => /^(server|client\/tools|client|proto)\/src\/.*\.ts$/.test(path))
+    .filter((path) => /^(server|client|proto)\/src\/.*\.ts$/.test(path))
     .filter((path) => !isTest(path) && !/\/test\//.test(path))
     .map(text);
   const numbers = sources.flatMap((source) => [
@@ -296,7 +195,7 @@ test('every reference to the semantics or the protocol points to an existing rul
 });
 
 test('every compiled file has a source', (t) => {
-  for (const workspace of ['proto', 'client', 'client/tools', 'server', 'bench']) {
+  for (const workspace of ['proto', 'client', 'server', 'bench']) {
     const built = join(repositoryRoot, workspace, 'dist');
     // The bundle for the package has its own names.
     const isCompiled = (file: string): boolean =>

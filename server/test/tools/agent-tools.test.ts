@@ -1,8 +1,8 @@
 import { Client, InMemoryTransport } from '@modelcontextprotocol/client';
 import { StdioClientTransport } from '@modelcontextprotocol/client/stdio';
 import { t as m, type Space, TupletError } from '@tuplet/client';
-import { agentServer } from '@tuplet/tools/mcp/agent-tools';
 import test, { type ExecutionContext } from 'ava';
+import { agentServer } from '../../src/cli/mcp/agent-tools.ts';
 import { advanceUntil, startHouse } from '../contract/house.ts';
 import { tupletCommand } from '../process/command.ts';
 import { ServerProcess } from '../process/server-process.ts';

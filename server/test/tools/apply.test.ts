@@ -3,13 +3,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Client } from '@tuplet/client';
 import { createToken } from '@tuplet/client/admin';
-import { apply, showCluster } from '@tuplet/tools/apply/apply';
-import { changesOf, problemsIn } from '@tuplet/tools/apply/changes';
-import { itemsIn, readFiles } from '@tuplet/tools/apply/cluster-file';
-import { contentOf } from '@tuplet/tools/apply/content';
-import type { Session } from '@tuplet/tools/client-command';
 import test, { type ExecutionContext } from 'ava';
-import { serverChecks } from '../../src/cli/server-knowledge.ts';
+import { apply, showCluster } from '../../src/cli/apply/apply.ts';
+import { changesOf, problemsIn } from '../../src/cli/apply/changes.ts';
+import { itemsIn, readFiles } from '../../src/cli/apply/cluster-file.ts';
+import { contentOf } from '../../src/cli/apply/content.ts';
+import type { Session } from '../../src/cli/connection/client-command.ts';
 import { codeBlocks } from '../code-blocks.ts';
 import { startHouse } from '../contract/house.ts';
 import { runCommand } from '../process/command.ts';
@@ -26,7 +25,7 @@ async function applied(
   t.teardown(() => rmSync(folder, { recursive: true }));
   const file = join(folder, 'cluster.yaml');
   writeFileSync(file, text);
-  await apply(sessionOf(client, printed), await readFiles([file]), isDry, serverChecks);
+  await apply(sessionOf(client, printed), await readFiles([file]), isDry);
   return printed.join('\n');
 }
 
@@ -183,7 +182,7 @@ users:
   const items = itemsIn('f', file);
   const { access } = await client.admin.describeAccess();
   const content = contentOf(await client.admin.listSpaces(), access);
-  t.deepEqual(problemsIn(items, changesOf(items, content), access, content, serverChecks), [
+  t.deepEqual(problemsIn(items, changesOf(items, content), access, content), [
     `f:8: space a b: a name must begin with a letter or digit and contain only letters, digits, '.', '_', '-', '/', got "a b"`,
     'f:9: space copy is like none, which does not exist: create it first, or name it above',
     'f:10: space keyless, definition of a: unique needs a key; add for example key: 1',

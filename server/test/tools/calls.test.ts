@@ -1,10 +1,10 @@
 import { type Client, t as m, metaOf, type Schedule } from '@tuplet/client';
-import { scheduleChanges } from '@tuplet/tools/commands/schedule-commands';
-import type { ConsoleCalls, Order, Search } from '@tuplet/tools/console/api';
-import { consoleCalls } from '@tuplet/tools/console/calls';
-import { Feed } from '@tuplet/tools/console/feed';
 import test, { type ExecutionContext } from 'ava';
 import { idIn, type PartitionId } from '../../src/base/ids.ts';
+import type { ConsoleCalls, Order, Search } from '../../src/cli/console/api.ts';
+import { consoleCalls } from '../../src/cli/console/calls.ts';
+import { Feed } from '../../src/cli/console/feed.ts';
+import { scheduleChanges } from '../../src/cli/jobs/schedules.ts';
 import { startHouse } from '../contract/house.ts';
 
 const job = ['job', m.rest] as const;

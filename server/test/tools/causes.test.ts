@@ -2,14 +2,14 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, t as m, type Space, type Template } from '@tuplet/client';
 import { templateBytes } from '@tuplet/client/internal';
-import { explained } from '@tuplet/tools/commands/explain-command';
-import { storyOf } from '@tuplet/tools/commands/job-command';
-import type { ClusterSample } from '@tuplet/tools/commands/rates';
-import { poll } from '@tuplet/tools/commands/top-command';
-import { causeOfWait, StuckFinder } from '@tuplet/tools/jobs/causes';
-import { idleWorkers, kindsOf } from '@tuplet/tools/jobs/kinds';
-import { backlogOf } from '@tuplet/tools/run/backlog';
 import test, { type ExecutionContext } from 'ava';
+import type { ClusterSample } from '../../src/cli/cluster-status/rates.ts';
+import { explained } from '../../src/cli/commands/explain-command.ts';
+import { storyOf } from '../../src/cli/commands/job-command.ts';
+import { causeOfWait, StuckFinder } from '../../src/cli/jobs/causes.ts';
+import { poll } from '../../src/cli/jobs/cluster-sample.ts';
+import { idleWorkers, kindsOf } from '../../src/cli/jobs/kinds.ts';
+import { backlogOf } from '../../src/cli/run/backlog.ts';
 import { startHouse } from '../contract/house.ts';
 
 const inspect = (client: Client): Promise<ClusterSample> =>

@@ -1,9 +1,9 @@
-import type { Known } from '@tuplet/tools/console/api';
-import { consoleCalls } from '@tuplet/tools/console/calls';
-import { completionsOf, patternsFor } from '@tuplet/tools/console/completions';
-import { Feed } from '@tuplet/tools/console/feed';
-import { parseTemplate } from '@tuplet/tools/language/language';
 import test from 'ava';
+import type { Known } from '../../src/cli/console/api.ts';
+import { consoleCalls } from '../../src/cli/console/calls.ts';
+import { completionsOf, patternsFor } from '../../src/cli/console/completions.ts';
+import { Feed } from '../../src/cli/console/feed.ts';
+import { parseTemplate } from '../../src/cli/language/language.ts';
 import { startHouse } from '../contract/house.ts';
 
 const known: Known = {

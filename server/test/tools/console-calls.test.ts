@@ -1,10 +1,10 @@
 /** What the pages of the console find and change, without a browser. */
 import { t as m, metaOf, type Space } from '@tuplet/client';
-import { storyOf } from '@tuplet/tools/commands/job-command';
-import type { Search } from '@tuplet/tools/console/api';
-import { consoleCalls } from '@tuplet/tools/console/calls';
-import { Feed } from '@tuplet/tools/console/feed';
 import test, { type ExecutionContext } from 'ava';
+import { storyOf } from '../../src/cli/commands/job-command.ts';
+import type { Search } from '../../src/cli/console/api.ts';
+import { consoleCalls } from '../../src/cli/console/calls.ts';
+import { Feed } from '../../src/cli/console/feed.ts';
 import { startHouse } from '../contract/house.ts';
 
 const space = 'jobs';

@@ -1,9 +1,9 @@
 import { request } from 'node:http';
 import { text } from 'node:stream/consumers';
-import type { ConsoleCalls } from '@tuplet/tools/console/api';
-import { ownerAuthenticator } from '@tuplet/tools/console/authentication';
-import { startConsole } from '@tuplet/tools/console/console-server';
 import test, { type ExecutionContext } from 'ava';
+import type { ConsoleCalls } from '../../src/cli/console/api.ts';
+import { ownerAuthenticator } from '../../src/cli/console/authentication.ts';
+import { startConsole } from '../../src/cli/console/console-server.ts';
 import { type House, startHouse } from '../contract/house.ts';
 
 interface Answered {

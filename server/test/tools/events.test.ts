@@ -1,6 +1,6 @@
-import type { EventNews, WantedEvents } from '@tuplet/tools/console/api';
-import { sendEvents } from '@tuplet/tools/console/events';
 import test, { type ExecutionContext } from 'ava';
+import type { EventNews, WantedEvents } from '../../src/cli/console/api.ts';
+import { sendEvents } from '../../src/cli/console/events.ts';
 import { type House, startHouse } from '../contract/house.ts';
 
 interface Page {

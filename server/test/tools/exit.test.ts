@@ -1,8 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { TupletError } from '@tuplet/client';
-import { exitCodes, exitCodesHelp, explain } from '@tuplet/tools/exit';
 import test from 'ava';
+import { exitCodes } from '../../src/base/exit-codes.ts';
+import { exitCodesHelp, explain } from '../../src/cli/terminal/exit.ts';
 import { repositoryRoot } from '../repository.ts';
 
 const info = {

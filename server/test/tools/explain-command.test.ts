@@ -1,5 +1,5 @@
-import { explained } from '@tuplet/tools/commands/explain-command';
 import test from 'ava';
+import { explained } from '../../src/cli/commands/explain-command.ts';
 import { startHouse } from '../contract/house.ts';
 
 /** What the command prints with `-o json`. */

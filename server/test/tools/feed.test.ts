@@ -1,7 +1,7 @@
 import type { Client } from '@tuplet/client';
-import type { News } from '@tuplet/tools/console/api';
-import { Feed } from '@tuplet/tools/console/feed';
 import test from 'ava';
+import type { News } from '../../src/cli/console/api.ts';
+import { Feed } from '../../src/cli/console/feed.ts';
 import { startHouse } from '../contract/house.ts';
 import { startSecured } from '../gateway/secured.ts';
 

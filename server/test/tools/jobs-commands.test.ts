@@ -1,8 +1,8 @@
 import { hostname } from 'node:os';
 import { t as m, metaOf } from '@tuplet/client';
-import { jobs } from '@tuplet/tools/commands/jobs-commands';
-import { showTuple } from '@tuplet/tools/output';
 import test from 'ava';
+import { jobs } from '../../src/cli/commands/jobs-commands.ts';
+import { showTuple } from '../../src/cli/language/output.ts';
 import { eventuallyLike, startHouse } from '../contract/house.ts';
 
 /** What the command prints with `-o json`. */

@@ -1,10 +1,10 @@
 /** Asks the scaler as KEDA does, with a gRPC client and codecs that share no code with it. */
 import { on } from 'node:events';
 import { credentials, Client as GrpcClient, status } from '@grpc/grpc-js';
-import { parseTemplate } from '@tuplet/tools/language/language';
-import { type ScalerOptions, startScaler } from '@tuplet/tools/scaler/keda-scaler';
 import test, { type ExecutionContext } from 'ava';
 import protobuf from 'protobufjs';
+import { parseTemplate } from '../../src/cli/language/language.ts';
+import { type ScalerOptions, startScaler } from '../../src/cli/scaler/keda-scaler.ts';
 import { startTestNode } from '../../src/lifecycle/test-node.ts';
 import { Authority } from '../transport/authority.ts';
 

@@ -8,13 +8,13 @@ import {
   type Writable,
 } from '@tuplet/client';
 import { templateBytes } from '@tuplet/client/internal';
-import { formatTuple } from '@tuplet/tools/language/format';
-import { LanguageError, parseTemplate, parseTuple } from '@tuplet/tools/language/language';
-import { templateSource } from '@tuplet/tools/language/template-source';
-import { printable } from '@tuplet/tools/terminal';
-import { valueFromJson, valueToJson } from '@tuplet/tools/value-json';
 import test from 'ava';
 import fc from 'fast-check';
+import { formatTuple } from '../../src/cli/language/format.ts';
+import { LanguageError, parseTemplate, parseTuple } from '../../src/cli/language/language.ts';
+import { templateSource } from '../../src/cli/language/template-source.ts';
+import { valueFromJson, valueToJson } from '../../src/cli/language/value-json.ts';
+import { printable } from '../../src/cli/terminal/terminal.ts';
 import { startTestNode } from '../../src/lifecycle/test-node.ts';
 
 test('the language has words, numbers, quoted texts, keywords, bytes, instants, lists and records', (t) => {

@@ -1,11 +1,11 @@
 import { request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { connect } from '@tuplet/client';
-import { loginAuthenticator } from '@tuplet/tools/console/authentication';
-import { startConsole } from '@tuplet/tools/console/console-server';
-import { Logins } from '@tuplet/tools/console/logins';
 import test, { type ExecutionContext } from 'ava';
 import { secured } from '../../src/cli/commands/console-command.ts';
+import { loginAuthenticator } from '../../src/cli/console/authentication.ts';
+import { startConsole } from '../../src/cli/console/console-server.ts';
+import { Logins } from '../../src/cli/console/logins.ts';
 import { startHouse } from '../contract/house.ts';
 import { adminToken, startSecured } from '../gateway/secured.ts';
 import { Authority } from '../transport/authority.ts';

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, t as m } from '@tuplet/client';
 import { templateBytes } from '@tuplet/client/internal';
-import { formatTemplate } from '@tuplet/tools/language/format-template';
-import { parseFields, templateIn, tupleIn, typeText } from '@tuplet/tools/language/named';
 import test from 'ava';
+import { formatTemplate } from '../../src/cli/language/format-template.ts';
+import { parseFields, templateIn, tupleIn, typeText } from '../../src/cli/language/named.ts';
 import { startRealTimeNode } from '../example.ts';
 import { runCommand } from '../process/command.ts';
 

@@ -1,6 +1,6 @@
 import type { ClusterDescription, ClusterNode } from '@tuplet/client/admin';
-import { type ClusterSample, latencies, spaceRates } from '@tuplet/tools/commands/rates';
 import test from 'ava';
+import { type ClusterSample, latencies, spaceRates } from '../../src/cli/cluster-status/rates.ts';
 import { startHouse } from '../contract/house.ts';
 
 test('rates count what happened between two samples', async (t) => {

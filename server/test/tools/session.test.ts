@@ -1,7 +1,11 @@
 import { mock } from 'node:test';
 import { timerMsMax } from '@tuplet/proto';
-import { type ClientOptions, connectTimeoutOf, run } from '@tuplet/tools/client-command';
 import test from 'ava';
+import {
+  type ClientOptions,
+  connectTimeoutOf,
+  run,
+} from '../../src/cli/connection/client-command.ts';
 import { startTestNode } from '../../src/lifecycle/test-node.ts';
 
 test('Ctrl-C ends a command at once, unless it can stop cleanly', async (t) => {

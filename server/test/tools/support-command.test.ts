@@ -1,7 +1,7 @@
 import { connect } from '@tuplet/client';
-import { report } from '@tuplet/tools/commands/support-command';
 import test from 'ava';
 import type { NodeId } from '../../src/base/ids.ts';
+import { report } from '../../src/cli/commands/support-command.ts';
 import { startNode } from '../../src/lifecycle/node.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { freePorts } from '../cluster/free-ports.ts';

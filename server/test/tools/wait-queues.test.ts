@@ -1,11 +1,11 @@
 /** What the commands, the console's problems and the metrics say about jobs in wait queues. */
 import { type Client, connect, t as m, type Space } from '@tuplet/client';
-import { explained } from '@tuplet/tools/commands/explain-command';
-import { storyOf } from '@tuplet/tools/commands/job-command';
-import { poll } from '@tuplet/tools/commands/top-command';
-import { StuckFinder } from '@tuplet/tools/jobs/causes';
-import { kindsOf } from '@tuplet/tools/jobs/kinds';
 import test from 'ava';
+import { explained } from '../../src/cli/commands/explain-command.ts';
+import { storyOf } from '../../src/cli/commands/job-command.ts';
+import { StuckFinder } from '../../src/cli/jobs/causes.ts';
+import { poll } from '../../src/cli/jobs/cluster-sample.ts';
+import { kindsOf } from '../../src/cli/jobs/kinds.ts';
 import type { Pages } from '../../src/edge/monitoring/operator-port.ts';
 import { startNode } from '../../src/lifecycle/node.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';

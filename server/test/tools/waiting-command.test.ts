@@ -1,10 +1,10 @@
 import { connect, t as m } from '@tuplet/client';
 import { templateBytes } from '@tuplet/client/internal';
 import { TupleSpaceService } from '@tuplet/proto/contract';
-import { waitingIn } from '@tuplet/tools/commands/waiting-command';
-import { formatTemplate } from '@tuplet/tools/language/format-template';
-import { parseTemplate } from '@tuplet/tools/language/language';
 import test from 'ava';
+import { waitingIn } from '../../src/cli/jobs/waiting-calls.ts';
+import { formatTemplate } from '../../src/cli/language/format-template.ts';
+import { parseTemplate } from '../../src/cli/language/language.ts';
 import { startNode } from '../../src/lifecycle/node.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { jobs, startHouse } from '../contract/house.ts';

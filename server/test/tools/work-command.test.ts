@@ -1,10 +1,10 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { metaOf, type Space } from '@tuplet/client';
-import { shareOptions } from '@tuplet/tools/client-command';
-import { type Work, work } from '@tuplet/tools/commands/work-command';
-import { parseTemplate } from '@tuplet/tools/language/language';
 import test, { type ExecutionContext } from 'ava';
+import { type Work, work } from '../../src/cli/commands/work-command.ts';
+import { shareOptions } from '../../src/cli/connection/client-command.ts';
+import { parseTemplate } from '../../src/cli/language/language.ts';
 import { type House, startHouse } from '../contract/house.ts';
 
 interface Started {

@@ -6,7 +6,7 @@ import { reply, status } from '../../../test/exchange-codec.ts';
 import { writtenAs } from '../../../test/fake-server.ts';
 import { asking, TestOperation, testSpace, writing } from '../../../test/operations.ts';
 import { makeWorld } from '../../../test/world.ts';
-import { TupletError } from '../../error.ts';
+import { TupletError } from '../../base/error.ts';
 import type { CallName, Requests, SpaceReference } from '../operation.ts';
 
 test('the first call that needs a session opens one; a read does not', (t) => {

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { errorFor, type TupletError } from '../../error.ts';
+import { errorFor, type TupletError } from '../../base/error.ts';
 import { SlowStart } from '../slow-start.ts';
 
 const reset = errorFor('CONNECTION_LOST', 'reset');

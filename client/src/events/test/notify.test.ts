@@ -4,6 +4,7 @@ import { encodeTemplate, encodeTuple, type Value } from '@tuplet/proto';
 import { type EventInit, NotifyRequest, NotifyResponse } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { failWith, type GrpcFake, startGrpcFake } from '../../../test/grpc-server.ts';
+import type { NotifyHost } from '../../calls/space-calls.ts';
 import {
   type Client,
   connect,
@@ -14,7 +15,7 @@ import {
 } from '../../index.ts';
 import { PreparedTemplate } from '../../tuples/template.ts';
 import type { EventKind, SyncKind } from '../event.ts';
-import { type NotifyHost, Subscription } from '../notify.ts';
+import { Subscription } from '../notify.ts';
 
 async function start(t: ExecutionContext): Promise<{ fake: GrpcFake; client: Client }> {
   const fake = await startGrpcFake();

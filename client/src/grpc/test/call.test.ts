@@ -1,7 +1,7 @@
 import { Buffer } from 'node:buffer';
 import { type ChannelInterface, Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import test from 'ava';
-import type { TupletError } from '../../error.ts';
+import type { TupletError } from '../../base/error.ts';
 import { type CallEvents, GrpcCall, serverStream } from '../call.ts';
 
 type RawCall = ReturnType<ChannelInterface['createCall']>;

@@ -11,7 +11,7 @@ import { DescribeSpaceRequest, NotifyResponse } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { startFrozen } from '../../../test/frozen-server.ts';
 import { failWith, type GrpcFake, startGrpcFake } from '../../../test/grpc-server.ts';
-import { TupletError } from '../../error.ts';
+import { TupletError } from '../../base/error.ts';
 import { Connection, Dialer, firstServer } from '../connection.ts';
 import { DialedClient } from '../dialed-client.ts';
 

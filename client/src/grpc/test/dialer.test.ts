@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { TupletError } from '../../error.ts';
+import { TupletError } from '../../base/error.ts';
 import { Dialer } from '../dialer.ts';
 
 function fileWith(t: ExecutionContext, content: string): string {

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { errorFor } from '../../error.ts';
+import { errorFor } from '../../base/error.ts';
 import type { Dialer } from '../dialer.ts';
 import { firstServer } from '../first-server.ts';
 

@@ -4,8 +4,8 @@ import { type FileHandle, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import { BackupError } from '../../base/backup-error.ts';
 import { fileMode } from '../../node/system/make-folders.ts';
-import { BackupError } from './backup-error.ts';
 import { type Counts, exportFormat } from './export-line.ts';
 
 const chunkBytes = 65_536;

@@ -10,10 +10,10 @@ import {
 } from '@tuplet/client';
 import type { Copy } from '@tuplet/client/admin';
 import { scheduleTag } from '@tuplet/proto';
-import { definitionsWith } from '@tuplet/tools/definitions';
-import { readSome } from '@tuplet/tools/jobs/find';
-import { tupleStates } from '@tuplet/tools/output';
-import { BackupError } from './backup-error.ts';
+import { BackupError } from '../../base/backup-error.ts';
+import { readSome } from '../jobs/find.ts';
+import { definitionsWith } from '../language/definitions.ts';
+import { tupleStates } from '../language/output.ts';
 import { type ExportLine, parseLine } from './export-line.ts';
 
 /** See ImportOptions. */

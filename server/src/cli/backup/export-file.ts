@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import type { Client } from '@tuplet/client';
 import { compileTemplate, FieldOffsets, isProblem, Layout, matchTuple } from '@tuplet/proto';
+import { BackupError } from '../../base/backup-error.ts';
 import type { SpaceId, TupleId } from '../../base/ids.ts';
 import { routingOf } from '../../core/cluster/space-checks.ts';
 import { removesTuple } from '../../core/partition/jobs/effects.ts';
@@ -11,7 +12,6 @@ import { fileMode } from '../../node/system/make-folders.ts';
 import type { Effect, SpaceDefinition } from '../../schema/gen/log.ts';
 import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
-import { BackupError } from './backup-error.ts';
 import {
   type Counts,
   definitionLine,

@@ -4,12 +4,10 @@ import { Timestamp, type Writable } from '@tuplet/client';
 import type { Copy, Original, SpaceSettings } from '@tuplet/client/admin';
 import type { Step } from '@tuplet/client/internal';
 import { decodeTuple, decodeValue } from '@tuplet/proto';
-import type { Definition } from '@tuplet/tools/definitions';
-import { valueFromJson, valueToJson } from '@tuplet/tools/value-json';
 import { optionsOf } from '../../core/partition/grid/definition.ts';
 import { inputStep } from '../../core/partition/jobs/job.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
-import { traceOf } from '../../edge/api/encode.ts';
+import { traceOf } from '../../edge/codecs/encode.ts';
 import type {
   Effect,
   NewTuple,
@@ -18,6 +16,8 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { ClusterMapState } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
+import type { Definition } from '../language/definitions.ts';
+import { valueFromJson, valueToJson } from '../language/value-json.ts';
 
 export interface ExportedDefinition extends Definition {
   readonly tags: readonly Writable[];

@@ -1,6 +1,7 @@
 /** Reads and writes `manifest.json`, the description of a backup. */
+
+import { BackupError } from '../../base/backup-error.ts';
 import { dataFormat, exportAdvice, FormatError } from '../../base/format-error.ts';
-import { BackupError } from './backup-error.ts';
 
 /** Name of the manifest in the backup's folder. */
 export const manifestName = 'manifest.json';

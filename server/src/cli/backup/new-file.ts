@@ -1,7 +1,7 @@
 import { type FileHandle, open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { BackupError } from '../../base/backup-error.ts';
 import { fileMode, syncFolder } from '../../node/system/make-folders.ts';
-import { BackupError } from './backup-error.ts';
 
 /**
  * Creates a file, open for appending, that gets its name when it is complete and durable. Until then it

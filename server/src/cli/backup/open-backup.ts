@@ -6,6 +6,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DecodeError } from '@tuplet/proto';
 import { present } from '../../base/assert.ts';
+import { BackupError } from '../../base/backup-error.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { decodeMessage } from '../../base/wire-fields.ts';
@@ -13,7 +14,6 @@ import { Lineage } from '../../core/cluster/lineage.ts';
 import { TupleReader } from '../../core/partition/snapshot/tuple-reader.ts';
 import type { Restore } from '../../node/replicas/context/host-options.ts';
 import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';
-import { BackupError } from './backup-error.ts';
 import { decodeManifest, type GroupFile, type Manifest, manifestName } from './manifest.ts';
 import { restoredMapOf } from './restored-map.ts';
 

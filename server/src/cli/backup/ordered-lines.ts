@@ -1,6 +1,6 @@
 import { readSync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
-import { BackupError } from './backup-error.ts';
+import { BackupError } from '../../base/backup-error.ts';
 
 /** Number of bytes read back at once. A single longer line is still accepted. */
 const chunkBytes = 262_144;

@@ -1,6 +1,7 @@
 /** Reads the contents of a cluster from the data folder of one of its servers, without a server. */
 
 import { statSync } from 'node:fs';
+import { BackupError } from '../../base/backup-error.ts';
 import { type Disk, DiskError } from '../../base/environment.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId, LogIndex, PartitionId, TupleId } from '../../base/ids.ts';
@@ -13,6 +14,7 @@ import { PartitionState } from '../../core/partition/partition-state.ts';
 import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
 import { addContents } from '../../core/partition/splits/merge.ts';
 import { checkFolderFormat } from '../../lifecycle/folder-format.ts';
+import { folderOf, otherProcessesIn } from '../../lifecycle/process-folders.ts';
 import {
   completeSplit,
   loadLastCopy,
@@ -26,8 +28,6 @@ import { type KeptGroup, NothingToSurvey, survey } from '../../node/storage/surv
 import { HostDisk } from '../../node/system/disk.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import { readChildContents } from '../../schema/gen/snapshot.ts';
-import { folderOf, otherProcessesIn } from '../processes/folders.ts';
-import { BackupError } from './backup-error.ts';
 import {
   type ClusterRead,
   type ClusterReader,

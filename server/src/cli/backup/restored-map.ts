@@ -1,10 +1,10 @@
 /** Converts the map of a backup for a cluster that is created from it. */
 
+import { BackupError } from '../../base/backup-error.ts';
 import type { TimestampMs } from '../../base/ids.ts';
 import { logPayloadBytesMax, nodesMax, restoredIdsSkipped } from '../../base/limits.ts';
 import { encodeMessage } from '../../base/wire-fields.ts';
 import { type ClusterMapState, type RestoredMap, writeMapEntry } from '../../schema/gen/map.ts';
-import { BackupError } from './backup-error.ts';
 
 /**
  * Maximum size of a new cluster's first log entry without its spaces, in bytes: one description for

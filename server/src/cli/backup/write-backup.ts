@@ -1,10 +1,10 @@
 /** Writes a backup to a folder: a file for each group, and then the manifest. */
 import { type FileHandle, open, readdir, rm, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { BackupError } from '../../base/backup-error.ts';
 import { removesTuple } from '../../core/partition/jobs/effects.ts';
 import { fileMode, makeFolders } from '../../node/system/make-folders.ts';
 import { version } from '../../node/system/version.ts';
-import { BackupError } from './backup-error.ts';
 import { encodeManifest, type GroupFile, type Manifest, manifestName } from './manifest.ts';
 import { createFile } from './new-file.ts';
 import {

@@ -1,19 +1,19 @@
 /** `tuplet backup`: saves a cluster, from its servers or from the data folder of a node. */
 import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import { BackupError } from '../../base/backup-error.ts';
+import type { Manifest } from '../backup/manifest.ts';
+import type { WriteBackupOptions } from '../backup/write-backup.ts';
 import {
   type ClientOptions,
   clientCommand,
   examples,
   withClient,
-} from '@tuplet/tools/client-command';
-import { explain } from '@tuplet/tools/exit';
-import { type Format, table } from '@tuplet/tools/output';
-import { whenInterrupted } from '@tuplet/tools/signals';
-import { print, say } from '@tuplet/tools/terminal';
-import type { Command } from 'commander';
-import { BackupError } from '../backup/backup-error.ts';
-import type { Manifest } from '../backup/manifest.ts';
-import type { WriteBackupOptions } from '../backup/write-backup.ts';
+} from '../connection/client-command.ts';
+import { type Format, table } from '../language/output.ts';
+import { explain } from '../terminal/exit.ts';
+import { whenInterrupted } from '../terminal/signals.ts';
+import { print, say } from '../terminal/terminal.ts';
 
 interface BackupOptions extends ClientOptions {
   readonly fromFolder?: string;

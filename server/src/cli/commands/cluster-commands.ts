@@ -10,7 +10,11 @@ import type {
   NodeState,
 } from '@tuplet/client/admin';
 import { groupsText } from '@tuplet/proto';
-import { clientCommand, examples, type Session, withClient } from '@tuplet/tools/client-command';
+import { type Command, Option } from 'commander';
+import { isLoopback } from '../../base/address.ts';
+import { exitCodes } from '../../base/exit-codes.ts';
+import { version } from '../../node/system/version.ts';
+import { levels, levelsText, supports } from '../../schema/levels.ts';
 import {
   groupsOf,
   isEmpty,
@@ -18,12 +22,8 @@ import {
   isOn,
   partitionsOn,
   problemsOf,
-} from '@tuplet/tools/commands/cluster-health';
-import { bytesToCopy, leftText } from '@tuplet/tools/commands/cluster-status';
-import { addStatus } from '@tuplet/tools/commands/status-command';
-import { parseCount } from '@tuplet/tools/duration';
-import { exitCodes, UsageError } from '@tuplet/tools/exit';
-import { parseTuple } from '@tuplet/tools/language/language';
+} from '../cluster-status/cluster-health.ts';
+import { bytesToCopy, leftText } from '../cluster-status/cluster-status.ts';
 import {
   argumentOf,
   byMachine,
@@ -33,15 +33,16 @@ import {
   type Unit,
   unitCalled,
   unitsOf,
-} from '@tuplet/tools/machines';
-import { pause } from '@tuplet/tools/pause';
-import { say } from '@tuplet/tools/terminal';
-import { type Command, Option } from 'commander';
-import { isLoopback } from '../../base/address.ts';
-import { version } from '../../node/system/version.ts';
-import { levels, levelsText, supports } from '../../schema/levels.ts';
-import { dialArgument, parseReplicas } from '../cluster-options.ts';
+} from '../cluster-status/machines.ts';
+import { clientCommand, examples, type Session, withClient } from '../connection/client-command.ts';
+import { parseTuple } from '../language/language.ts';
+import { dialArgument, parseReplicas } from '../serve/cluster-options.ts';
+import { parseCount } from '../terminal/duration.ts';
+import { UsageError } from '../terminal/exit.ts';
+import { pause } from '../terminal/pause.ts';
+import { say } from '../terminal/terminal.ts';
 import { addUp } from './cluster-up.ts';
+import { addStatus } from './status-command.ts';
 
 /** Pause between two status requests while a command waits, in ms. */
 const pollMs = 500;

@@ -3,21 +3,22 @@
 import { mkdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { connect, TupletError } from '@tuplet/client';
-import { examples } from '@tuplet/tools/client-command';
-import { parseCount } from '@tuplet/tools/duration';
-import { exitCodes, explain, UsageError } from '@tuplet/tools/exit';
-import { quoted } from '@tuplet/tools/language/quoted';
-import { pause } from '@tuplet/tools/pause';
-import { Subprocess } from '@tuplet/tools/supervision';
-import { print, say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
+import { exitCodes } from '../../base/exit-codes.ts';
 import { checkFormat } from '../../base/format-error.ts';
+import { identityIn } from '../../lifecycle/process-folders.ts';
 import { checkAddresses } from '../../node/system/check-addresses.ts';
 import { memoryBytesDefault } from '../../node/system/memory-limit.ts';
-import { parseReplicas } from '../cluster-options.ts';
-import { identityIn } from '../processes/folders.ts';
-import { memoryBytesMin } from '../serve-options.ts';
-import { logLevelOption, partitionsOption } from './serve.ts';
+import { examples } from '../connection/client-command.ts';
+import { quoted } from '../language/quoted.ts';
+import { parseReplicas } from '../serve/cluster-options.ts';
+import { memoryBytesMin } from '../serve/serve-options.ts';
+import { Subprocess } from '../terminal/child-processes.ts';
+import { parseCount } from '../terminal/duration.ts';
+import { explain, UsageError } from '../terminal/exit.ts';
+import { pause } from '../terminal/pause.ts';
+import { print, say } from '../terminal/terminal.ts';
+import { logLevelOption, partitionsOption } from './serve-command.ts';
 
 interface UpOptions {
   readonly nodes?: number;

@@ -1,21 +1,21 @@
 /** `tuplet console`: a web page for one person, or for all users of a cluster. */
 import { connect } from '@tuplet/client';
+import type { Command } from 'commander';
+import { addressOf, isLoopback } from '../../base/address.ts';
+import { FailedLogins } from '../../edge/limits/failed-logins.ts';
+import { certificatesFrom } from '../../node/network/tls/certificate-files.ts';
+import { contextOf } from '../../node/network/tls/tls-server.ts';
 import {
   type ClientOptions,
   clientCommand,
   examples,
   run,
   type Session,
-} from '@tuplet/tools/client-command';
-import type { Authenticator, LoginOptions } from '@tuplet/tools/console/authentication';
-import { UsageError } from '@tuplet/tools/exit';
-import { say } from '@tuplet/tools/terminal';
-import type { Command } from 'commander';
-import { addressOf, isLoopback } from '../../base/address.ts';
-import { FailedLogins } from '../../edge/api/limits/failed-logins.ts';
-import { certificatesFrom } from '../../node/network/tls/certificate-files.ts';
-import { contextOf } from '../../node/network/tls/tls-server.ts';
-import { listenArgument } from '../cluster-options.ts';
+} from '../connection/client-command.ts';
+import type { Authenticator, LoginOptions } from '../console/authentication.ts';
+import { listenArgument } from '../serve/cluster-options.ts';
+import { UsageError } from '../terminal/exit.ts';
+import { say } from '../terminal/terminal.ts';
 
 interface ConsoleCommandOptions extends Omit<ClientOptions, 'output'> {
   readonly listen: string;
@@ -58,7 +58,7 @@ ${examples(
     )
     .action((options: ConsoleCommandOptions) =>
       run({ ...options, output: 'table' }, async (session) => {
-        const { readPage, startConsole } = await import('@tuplet/tools/console/console-server');
+        const { readPage, startConsole } = await import('../console/console-server.ts');
         const { listen, readOnly: isReadOnly } = options;
         const authenticator = await chooseAuthenticator(options, session);
         const where = { ...addressOf(listen), isReadOnly };
@@ -117,9 +117,7 @@ export async function chooseAuthenticator(
   }: ConsoleCommandOptions,
   { client }: Session,
 ): Promise<Authenticator> {
-  const { loginAuthenticator, ownerAuthenticator } = await import(
-    '@tuplet/tools/console/authentication'
-  );
+  const { loginAuthenticator, ownerAuthenticator } = await import('../console/authentication.ts');
   if (certificate !== undefined && key !== undefined) {
     const options = { exactValues: true, exposeToken };
     const connectWith = (token: string) => connect(server, { ...options, token });

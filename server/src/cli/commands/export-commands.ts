@@ -2,20 +2,21 @@
 import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { templateBytes } from '@tuplet/client/internal';
+import type { Command } from 'commander';
+import { exitCodes } from '../../base/exit-codes.ts';
+import type { Imported } from '../backup/import-file.ts';
 import {
   type ClientOptions,
   clientCommand,
   examples,
   withClient,
-} from '@tuplet/tools/client-command';
-import { parseCount } from '@tuplet/tools/duration';
-import { exitCodes, UsageError } from '@tuplet/tools/exit';
-import { parseTemplate } from '@tuplet/tools/language/language';
-import { expandTag } from '@tuplet/tools/language/named';
-import { quoted } from '@tuplet/tools/language/quoted';
-import { say } from '@tuplet/tools/terminal';
-import type { Command } from 'commander';
-import type { Imported } from '../backup/import-file.ts';
+} from '../connection/client-command.ts';
+import { parseTemplate } from '../language/language.ts';
+import { expandTag } from '../language/named.ts';
+import { quoted } from '../language/quoted.ts';
+import { parseCount } from '../terminal/duration.ts';
+import { UsageError } from '../terminal/exit.ts';
+import { say } from '../terminal/terminal.ts';
 
 interface Only {
   readonly only?: string;

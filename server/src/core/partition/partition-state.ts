@@ -24,7 +24,7 @@ import { NamedReaders } from './events/named-readers.ts';
 import type { Preparation } from './grid/define.ts';
 import { prepareDefine } from './grid/define.ts';
 import { Definitions } from './grid/definitions.ts';
-import { FinishedJobs } from './jobs/history/finished-jobs.ts';
+import { FinishedJobs } from './jobs/finished-jobs.ts';
 import { JobTable } from './jobs/job-table.ts';
 import { WaitTable } from './jobs/wait-table.ts';
 import type { Outcome } from './outcome.ts';

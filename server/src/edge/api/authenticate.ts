@@ -14,12 +14,12 @@ import type { GrpcCall } from '../../node/network/connections/raw-grpc-calls.ts'
 import { type Failure, isFailure } from '../../schema/failure.ts';
 import type { Admission } from '../access/access-control.ts';
 import type { Caller } from '../access/caller.ts';
-import { type RouterCall, requestOf } from './decode.ts';
-import type { SpaceById } from './decode-fields.ts';
-import { drain } from './limits/cancelled-calls.ts';
-import { StreamMeter } from './limits/stream-meter.ts';
-import { RejectedError } from './rejected.ts';
-import { failureOf, grpcStatusOf } from './status.ts';
+import { type RouterCall, requestOf } from '../codecs/decode.ts';
+import type { SpaceById } from '../codecs/decode-fields.ts';
+import { RejectedError } from '../codecs/rejected.ts';
+import { failureOf, grpcStatusOf } from '../codecs/status.ts';
+import { drain } from '../limits/cancelled-calls.ts';
+import { StreamMeter } from '../limits/stream-meter.ts';
 
 interface Applicant {
   /** Address of the client, as gRPC reports it. */

@@ -1,8 +1,8 @@
 /** Decodes the calls of an Exchange message lazily, because decoded calls need far more memory than their bytes. */
 import { DecodeError, malformed, Reader } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { receivedBytes } from './decode.ts';
-import { reject } from './rejected.ts';
+import { receivedBytes } from '../codecs/decode.ts';
+import { reject } from '../codecs/rejected.ts';
 
 /**
  * Maximum number of calls in a message of an Exchange. Enough to start and end all calls that a

@@ -12,14 +12,12 @@ import type {
 import type { Router } from '../../node/calls/router/router.ts';
 import { aborted, type Failure, isFailure } from '../../schema/failure.ts';
 import type { Caller } from '../access/caller.ts';
-import { clientText, permittedRequestOf } from './authenticate.ts';
-import { type BatchCall, CallBatch } from './call-batch.ts';
-import type { CallMeters } from './call-meters.ts';
-import type { RouterCall } from './decode.ts';
-import type { SpaceById } from './decode-fields.ts';
-import { replyOf, withOwnMemory } from './encode.ts';
-import { BackPressure } from './limits/back-pressure.ts';
-import type { ClientLimits } from './limits/client-limits.ts';
+import type { RouterCall } from '../codecs/decode.ts';
+import type { SpaceById } from '../codecs/decode-fields.ts';
+import { replyOf, withOwnMemory } from '../codecs/encode.ts';
+import { failureOf, grpcErrorOf, isRejection, statusOf } from '../codecs/status.ts';
+import { BackPressure } from '../limits/back-pressure.ts';
+import type { ClientLimits } from '../limits/client-limits.ts';
 import {
   errorBytes,
   parkMs,
@@ -27,14 +25,16 @@ import {
   repliesTuples,
   replyOverheadBytes,
   tupleBytesOf,
-} from './limits/reply-budget.ts';
+} from '../limits/reply-budget.ts';
 import {
   type Receiver,
   receiverOf,
   replyDropped,
   type UnsentBytes,
-} from './limits/unsent-bytes.ts';
-import { failureOf, grpcErrorOf, isRejection, statusOf } from './status.ts';
+} from '../limits/unsent-bytes.ts';
+import { clientText, permittedRequestOf } from './authenticate.ts';
+import { type BatchCall, CallBatch } from './call-batch.ts';
+import type { CallMeters } from './call-meters.ts';
 import type { TopologyFeed } from './topology.ts';
 
 /** Limits that tests can lower. The defaults are in `gateway.ts`. */

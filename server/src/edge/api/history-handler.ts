@@ -19,14 +19,14 @@ import type { RoutedSpace, SpaceDirectory } from '../../node/calls/router/contex
 import { type Failure, isFailure } from '../../schema/failure.ts';
 import type { HistoryQuery } from '../../schema/gen/coordination.ts';
 import type { FinishedJob, JobOutcome } from '../../schema/gen/results.ts';
+import { receivedBytes } from '../codecs/decode.ts';
+import { spaceOf } from '../codecs/decode-fields.ts';
+import { instant, stored } from '../codecs/encode.ts';
+import { checkCount, checkLength, RejectedError, reject } from '../codecs/rejected.ts';
+import { failureOf, grpcErrorOf, isRejection } from '../codecs/status.ts';
+import { receiverOf, type UnsentBytes } from '../limits/unsent-bytes.ts';
 import { callerOf } from './authenticate.ts';
 import type { CheckTemplate } from './check-template.ts';
-import { receivedBytes } from './decode.ts';
-import { spaceOf } from './decode-fields.ts';
-import { instant, stored } from './encode.ts';
-import { receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
-import { checkCount, checkLength, RejectedError, reject } from './rejected.ts';
-import { failureOf, grpcErrorOf, isRejection } from './status.ts';
 
 /** How many pages a node searches at the same time, and how many of them for one user or host. */
 const searchesMax = 16;

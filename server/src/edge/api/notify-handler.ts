@@ -21,15 +21,15 @@ import {
 } from '../../node/calls/notify/notify-start.ts';
 import { type Failure, isFailure } from '../../schema/failure.ts';
 import type { TupleState } from '../../schema/gen/results.ts';
+import { receivedBytes, statesOf } from '../codecs/decode.ts';
+import { spaceOf } from '../codecs/decode-fields.ts';
+import { instant, stored } from '../codecs/encode.ts';
+import { failureOf, grpcErrorOf, isRejection } from '../codecs/status.ts';
+import { streamBytes } from '../limits/stream-meter.ts';
+import { type Receiver, receiverOf, type UnsentBytes } from '../limits/unsent-bytes.ts';
 import { callerOf } from './authenticate.ts';
 import type { CheckTemplate } from './check-template.ts';
-import { receivedBytes, statesOf } from './decode.ts';
-import { spaceOf } from './decode-fields.ts';
-import { instant, stored } from './encode.ts';
-import { streamBytes } from './limits/stream-meter.ts';
-import { type Receiver, receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
 import type { SendAway } from './lost-quorum.ts';
-import { failureOf, grpcErrorOf, isRejection } from './status.ts';
 
 /** Minimum pause before a stream checks again whether a heartbeat is due, in ms. */
 const heartbeatPollMs = 100;

@@ -6,13 +6,13 @@ import type { CallId } from '../../base/ids.ts';
 import type { Answer, Delivery, Request } from '../../node/calls/router/context/request.ts';
 import type { Router } from '../../node/calls/router/router.ts';
 import { aborted, type Failure, isFailure } from '../../schema/failure.ts';
+import type { RouterCall } from '../codecs/decode.ts';
+import { replyOf } from '../codecs/encode.ts';
+import { failureOf, grpcErrorOf, isRejection } from '../codecs/status.ts';
+import type { ClientLimits } from '../limits/client-limits.ts';
+import { streamBytes } from '../limits/stream-meter.ts';
+import { receiverOf, replyDropped, type UnsentBytes } from '../limits/unsent-bytes.ts';
 import { callerOf, clientNameIn, clientText, permittedRequestOf } from './authenticate.ts';
-import type { RouterCall } from './decode.ts';
-import { replyOf } from './encode.ts';
-import type { ClientLimits } from './limits/client-limits.ts';
-import { streamBytes } from './limits/stream-meter.ts';
-import { receiverOf, replyDropped, type UnsentBytes } from './limits/unsent-bytes.ts';
-import { failureOf, grpcErrorOf, isRejection } from './status.ts';
 
 /** A waiting call ends this long before its gRPC deadline, in ms (semantics 3.21). */
 const deadlineMarginMs = 100;

@@ -16,20 +16,20 @@ import { itemBytes } from '../../node/calls/workers/settlements.ts';
 import { entryBytes, shuttingDown, Worker } from '../../node/calls/workers/worker.ts';
 import { type Failure, isFailure } from '../../schema/failure.ts';
 import type { MethodName } from '../access/method-rights.ts';
-import { clientText } from './authenticate.ts';
-import { receivedBytes } from './decode.ts';
-import type { ExchangePorts, ExchangeStream } from './exchange.ts';
-import { replyOverheadBytes } from './limits/reply-budget.ts';
-import { type Receiver, receiverOf } from './limits/unsent-bytes.ts';
-import { checkCount, RejectedError, reject } from './rejected.ts';
-import { failureOf, grpcErrorOf, isRejection } from './status.ts';
+import { receivedBytes } from '../codecs/decode.ts';
+import { checkCount, RejectedError, reject } from '../codecs/rejected.ts';
+import { failureOf, grpcErrorOf, isRejection } from '../codecs/status.ts';
 import {
   decodeBegun,
   decodeOptions,
   decodeReport,
   decodeRunning,
   encodeResponse,
-} from './work-codec.ts';
+} from '../codecs/work-codec.ts';
+import { replyOverheadBytes } from '../limits/reply-budget.ts';
+import { type Receiver, receiverOf } from '../limits/unsent-bytes.ts';
+import { clientText } from './authenticate.ts';
+import type { ExchangePorts, ExchangeStream } from './exchange.ts';
 import { type Leaders, WorkerMoves } from './worker-moves.ts';
 
 /** Functions of the gateway that a worker's stream uses. */

@@ -4,7 +4,7 @@ import type { PartitionId } from '../../base/ids.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import { bestBy } from '../../core/cluster/rendezvous.ts';
 import type { Move } from '../../node/calls/workers/messages.ts';
-import { reject } from './rejected.ts';
+import { reject } from '../codecs/rejected.ts';
 
 /** A move costs a connection and a session, so a stream gets its first offer after this many jobs. */
 const jobsMin = 200;

@@ -18,9 +18,9 @@ import type { PartitionHost } from '../../node/replicas/partition-host.ts';
 import { busyMs } from '../../node/system/busy-time.ts';
 import type { MemoryLimit } from '../../node/system/memory-limit.ts';
 import type { NodeHealth, NodeStatus } from '../../schema/gen/coordination.ts';
-import type { DiagnosticFile, Diagnostics } from '../api/admin/admin-streams.ts';
+import type { DiagnosticFile, Diagnostics } from '../admin/admin-streams.ts';
 import type { CallMeters } from '../api/call-meters.ts';
-import type { Gateway } from '../api/gateway.ts';
+import type { Gateway } from '../gateway/gateway.ts';
 import {
   type AlarmKind,
   type Alarms,

@@ -6,7 +6,7 @@ import type { PartitionHost } from '../../node/replicas/partition-host.ts';
 import type { MemoryLimit } from '../../node/system/memory-limit.ts';
 import { version } from '../../node/system/version.ts';
 import { type CallMeter, codeNames } from '../api/call-meters.ts';
-import type { Gateway } from '../api/gateway.ts';
+import type { Gateway } from '../gateway/gateway.ts';
 import { type Alarms, alarmKinds } from './alarms.ts';
 import type { DiskSpace } from './disk-space.ts';
 import type { Meters } from './meters.ts';

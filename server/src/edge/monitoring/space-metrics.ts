@@ -1,30 +1,21 @@
 /** The metrics with the label `space`: tuples, events, quotas and waiting calls. */
 
-import { countedTagsMax, decodeValue } from '@tuplet/proto';
+import { decodeValue } from '@tuplet/proto';
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { LoggedEventKind } from '../../core/partition/events/event-codec.ts';
 import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
 import type { SpaceReaders } from '../../core/partition/events/named-readers.ts';
 import { holdsBack } from '../../core/partition/grid/definition.ts';
-import type { SpaceHistory } from '../../core/partition/jobs/history/space-history.ts';
+import type { SpaceHistory } from '../../core/partition/history/space-history.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import type { Leader } from '../../core/partition-leader/leader.ts';
 import type { Queue } from '../../core/partition-leader/search/queues/queue.ts';
 import type { ContendedRecord, SpaceLoad, TagLoad } from '../../schema/gen/coordination.ts';
 import type { SpaceQuotas } from '../../schema/gen/map.ts';
+import { mostContended, states, summedTags } from '../admin/summed-loads.ts';
 import { type Metric, values } from './metric.ts';
 
-const states = [
-  'ready',
-  'handed',
-  'claimed',
-  'delayed',
-  'waiting',
-  'queued',
-  'dead',
-  'records',
-] as const;
 const eventKinds = Object.keys(loggedEventKinds) as readonly LoggedEventKind[];
 
 export interface SpaceSources {
@@ -155,19 +146,6 @@ function addConflicts(totals: Totals, found: ReturnType<Leader['conflictsOf']>):
     totals.contended.push({ record, conflicts });
 }
 
-/** Number of records with conflicts that are reported for each space. */
-const contendedMax = 5;
-
-export function mostContended(records: readonly ContendedRecord[]): ContendedRecord[] {
-  // Tuples without a key have only their tag as a name, so several partitions can report it.
-  const sums = new Map<string, number>();
-  for (const { record, conflicts } of records)
-    sums.set(record, (sums.get(record) ?? 0) + conflicts);
-  return Array.from(sums, ([record, conflicts]) => ({ record, conflicts }))
-    .sort((one, other) => other.conflicts - one.conflicts)
-    .slice(0, contendedMax);
-}
-
 function addReaders({ readers }: Totals, kept: SpaceReaders | undefined): void {
   if (kept === undefined) return;
   for (const [name, { bytes, overflowed }] of kept.readers)
@@ -235,23 +213,6 @@ function addTuples(
 
 /** Number of tags that a node reports for all spaces together. Each needs up to 150 bytes. */
 const toldTagsMax = 8_192;
-
-/** Adds up the loads of equal tags. Returns those with the most tuples, and then the busiest. */
-export function summedTags(loads: readonly TagLoad[]): TagLoad[] {
-  const sums = new Map<string, TagLoad>();
-  for (const load of loads) {
-    const key = String(load.tag);
-    const other = sums.get(key);
-    const sum = { ...load, oldestReadyMs: Math.max(load.oldestReadyMs, other?.oldestReadyMs ?? 0) };
-    for (const name of [...states, 'retrying', 'done', 'kept'] as const)
-      sum[name] += other?.[name] ?? 0;
-    sums.set(key, sum);
-  }
-  const countOf = (load: TagLoad): number => states.reduce((sum, state) => sum + load[state], 0);
-  return [...sums.values()]
-    .sort((one, other) => countOf(other) - countOf(one) || other.done - one.done)
-    .slice(0, countedTagsMax);
-}
 
 /** Returns the load of each space, for `tuplet space stats`. */
 export function loadsOf(totals: ReadonlyMap<string, Readonly<Totals>>): SpaceLoad[] {

@@ -8,7 +8,7 @@ import type { Storage } from '../storage/storage.ts';
 import type { HostLife } from './context/host-life.ts';
 import type { Bootstrap, HostOptions, Restore } from './context/host-options.ts';
 import type { GroupStart } from './group-maker.ts';
-import type { Replicas } from './local-replicas.ts';
+import type { LocalReplicas } from './local-replicas.ts';
 import { noPast } from './raft-groups/group.ts';
 import type { Groups } from './raft-groups/groups.ts';
 import { MapGroup } from './raft-groups/map-group.ts';
@@ -51,7 +51,7 @@ interface GroupStarterParts {
   readonly life: HostLife;
   readonly storage: Storage;
   readonly groups: Groups;
-  readonly replicas: Replicas;
+  readonly replicas: LocalReplicas;
   readonly loop: TurnLoop;
 }
 

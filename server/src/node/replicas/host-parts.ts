@@ -14,7 +14,7 @@ import type { HostOptions } from './context/host-options.ts';
 import type { Peers } from './context/peers.ts';
 import { GroupMaker } from './group-maker.ts';
 import { GroupStarter, mapStart } from './group-starter.ts';
-import { Replicas } from './local-replicas.ts';
+import { LocalReplicas } from './local-replicas.ts';
 import { type AnyGroup, Groups } from './raft-groups/groups.ts';
 import type { MapHooks } from './raft-groups/map-group.ts';
 import { HostMapPort } from './raft-groups/map-port.ts';
@@ -29,7 +29,7 @@ import { Snapshotter } from './snapshots/snapshotter.ts';
 import { Eraser } from './spill/erase-deleted-data.ts';
 import { Spiller } from './spill/spiller.ts';
 import { Splitter } from './splitter.ts';
-import { Routers } from './turn-loop/attached-routers.ts';
+import { AttachedRouters } from './turn-loop/attached-routers.ts';
 import { Dispatcher } from './turn-loop/dispatcher.ts';
 import { MemoryCompactor } from './turn-loop/memory-compactor.ts';
 import { TurnLoop } from './turn-loop/turn-loop.ts';
@@ -48,14 +48,14 @@ export interface HostParts {
   readonly scrubber: Scrubber;
   readonly eraser: Eraser;
   readonly dispatcher: Dispatcher;
-  readonly replicas: Replicas;
+  readonly replicas: LocalReplicas;
   readonly splitter: Splitter;
   readonly room: FullNode;
   readonly quotas: Quotas;
   readonly callMemory: CallMemory;
   readonly starter: GroupStarter;
   readonly payloads: Payloads;
-  readonly routers: Routers;
+  readonly routers: AttachedRouters;
   readonly compactor: MemoryCompactor;
   readonly clusterSnapshots: ClusterSnapshotParts;
   /** How many bytes of events each partition keeps for `notify`. */
@@ -96,7 +96,7 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
       maker.close();
     },
   });
-  const routers = new Routers();
+  const routers = new AttachedRouters();
   const payloads = new Payloads({ isKept: options.peers !== undefined });
   const room: FullNode = new FullNode({
     fullNow: () => {
@@ -186,7 +186,7 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
   const dispatcher = new Dispatcher({ life, groups, routers, loop }, options);
   const scrubber = new Scrubber(options, { ...running, wake });
   const clusterSnapshots = new ClusterSnapshotParts(clock, { ...running, dispatcher });
-  const replicas = new Replicas(running, maker);
+  const replicas = new LocalReplicas(running, maker);
   const splitter = new Splitter(options, { ...running, replicas }, recovered);
   const starter = new GroupStarter(options, { ...running, replicas }, recovered);
 

@@ -27,7 +27,7 @@ interface ReplicasParts {
  * can all ask for the same partition at once. They take turns, and the replica with the
  * highest id replaces the others.
  */
-export class Replicas {
+export class LocalReplicas {
   readonly #parts: ReplicasParts;
   readonly #maker: GroupMaker;
   /** The last queued task of each partition. */

@@ -27,7 +27,7 @@ import type { HostOptions } from './context/host-options.ts';
 import type { Peers } from './context/peers.ts';
 import type { GroupStarter } from './group-starter.ts';
 import { createHostParts, type HostParts } from './host-parts.ts';
-import type { Replicas } from './local-replicas.ts';
+import type { LocalReplicas } from './local-replicas.ts';
 import type { GroupsLoad } from './raft-groups/groups.ts';
 import type { MapPort } from './raft-groups/map-port.ts';
 import type { Replica } from './raft-groups/replica.ts';
@@ -66,7 +66,7 @@ export class PartitionHost {
   readonly map: MapPort;
   /** How routers and the leaders on other nodes reach the leaders on this one. */
   readonly dispatcher: Pick<Dispatcher, 'attach' | 'send' | 'ready' | 'receiveLeader' | 'resendTo'>;
-  readonly replicas: Pick<Replicas, 'create' | 'remove'>;
+  readonly replicas: Pick<LocalReplicas, 'create' | 'remove'>;
   readonly starter: Pick<GroupStarter, 'isNew' | 'wasRestored' | 'hasPartitions'>;
   readonly #unlock: Cancel;
   readonly #parts: HostParts;

@@ -10,7 +10,7 @@ import { diskFullRetryMs } from '../storage/segments.ts';
 import type { Storage } from '../storage/storage.ts';
 import type { HostLife } from './context/host-life.ts';
 import type { HostOptions } from './context/host-options.ts';
-import type { Replicas } from './local-replicas.ts';
+import type { LocalReplicas } from './local-replicas.ts';
 import type { PartitionGroup } from './raft-groups/partition-group.ts';
 import type { RecoveredState } from './recovery/recover-replicas.ts';
 import { storeFirstState } from './recovery/restore-replica.ts';
@@ -26,7 +26,7 @@ const divisionSliceMs = 4 * turnSliceMs;
 interface SplitterParts {
   readonly life: HostLife;
   readonly storage: Storage;
-  readonly replicas: Replicas;
+  readonly replicas: LocalReplicas;
   readonly loop: TurnLoop;
   readonly spiller: Spiller;
 }

@@ -1,9 +1,3 @@
-/**
- * Exit code for errors that a restart cannot fix. It is EX_CONFIG of sysexits.h, which systemd
- * shows by name.
- */
-export const permanentExitCode = 78;
-
 /** Shown if an operator restores the same backup again. */
 export const restoredBefore =
   '--restore changed nothing: this folder already has the data of that backup';

@@ -1,8 +1,8 @@
 import { Timestamp } from '@tuplet/client';
 import { decodeTuple, encodeTuple, Float, limits, type Value } from '@tuplet/proto';
-import { valueFromJson, valueToJson } from '@tuplet/tools/value-json';
 import test from 'ava';
 import { LoadedTuple } from '../../../core/partition/snapshot/tuple-load.ts';
+import { valueFromJson, valueToJson } from '../../language/value-json.ts';
 import { parseLine, spaceLines, tupleLine } from '../export-line.ts';
 
 /** Converts an SDK value to its stored form, in which records are maps. */

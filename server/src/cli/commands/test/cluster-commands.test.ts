@@ -1,8 +1,8 @@
 import type { ClusterDescription, ClusterNode, NodeState } from '@tuplet/client/admin';
-import type { Session } from '@tuplet/tools/client-command';
 import test from 'ava';
 import { startHouse } from '../../../../test/contract/house.ts';
 import { runCommand } from '../../../../test/process/command.ts';
+import type { Session } from '../../connection/client-command.ts';
 import { emptied, lower, raise, setState } from '../cluster-commands.ts';
 
 /** Waits for a node to be empty that shows these states, one per check. The last one repeats. */

@@ -10,7 +10,7 @@ import type { Row } from '../store/rows.ts';
 import type { DroppedSpaceIds } from '../tuples/dropped-space-ids.ts';
 import type { Outbox } from '../tuples/outbox.ts';
 import type { TupleParts } from '../tuples/write.ts';
-import type { FinishedJobs } from './history/finished-jobs.ts';
+import type { FinishedJobs } from './finished-jobs.ts';
 import type { JobTable } from './job-table.ts';
 import type { WaitTable } from './wait-table.ts';
 

@@ -15,7 +15,7 @@ import type {
   SnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
-import type { SavedItem } from '../jobs/history/finished-jobs.ts';
+import type { SavedItem } from '../jobs/finished-jobs.ts';
 import { type Job, savedJob } from '../jobs/job.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { type SavedSession, saveKnown } from '../sessions/saved-session.ts';

@@ -18,7 +18,7 @@ import {
   type SnapshotJob,
   type SnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
-import type { SavedItem } from '../jobs/history/finished-jobs.ts';
+import type { SavedItem } from '../jobs/finished-jobs.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { ReadRecord } from '../store/file-references.ts';
 import { ItemStream } from './item-stream.ts';

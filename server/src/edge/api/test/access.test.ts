@@ -25,7 +25,7 @@ import { idIn, type PartitionId } from '../../../base/ids.ts';
 import { notMerged } from '../../../core/partition-leader/grid/define-calls.ts';
 import { toByteString } from '../../../schema/fields.ts';
 import type { MethodName } from '../../access/method-rights.ts';
-import { encodePlace } from '../check-codec.ts';
+import { encodePlace } from '../../codecs/check-codec.ts';
 
 const space = 'default';
 const now = { seconds: 0, nanos: 0 };

@@ -3,8 +3,8 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { SearchHistoryRequest } from '@tuplet/proto/contract';
 import test from 'ava';
 import type { HistoryPage, PageRequest } from '../../../node/calls/history-page.ts';
+import { UnsentBytes } from '../../limits/unsent-bytes.ts';
 import { historyHandler } from '../history-handler.ts';
-import { UnsentBytes } from '../limits/unsent-bytes.ts';
 
 /** The parts of a call that the handler uses. */
 class Call extends EventEmitter {

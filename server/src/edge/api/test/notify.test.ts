@@ -11,7 +11,7 @@ import { readNext } from '../../../core/partition/notify-listing.ts';
 import { Driver, home, tuple as newTuple } from '../../../core/partition/test/testing-driver.ts';
 import { beforeAllEvents } from '../../../core/partition/test/testing-events.ts';
 import type { EventReader } from '../../../node/network/event-sources/event-sources.ts';
-import { UnsentBytes } from '../limits/unsent-bytes.ts';
+import { UnsentBytes } from '../../limits/unsent-bytes.ts';
 import { notifyHandler } from '../notify-handler.ts';
 
 const space = 'default';

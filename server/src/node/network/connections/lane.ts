@@ -54,7 +54,7 @@ export interface LaneRule {
   readonly overflow: 'drop-newest' | 'drop-oldest' | 'break';
 }
 
-/** The rules of all lanes. LINKS.md explains them. */
+/** The rules of all lanes. DESIGN.md explains them. */
 export type LaneRules = { readonly [lane in Lane]: LaneRule };
 
 /** The default rules. Tests can lower the limits. */

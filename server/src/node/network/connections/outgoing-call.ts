@@ -35,7 +35,7 @@ export class OutgoingCall {
         events.message(bytes);
         this.#call.startRead();
       },
-      // Not at once: Node.js can hang if another call is cancelled from here (LINKS.md).
+      // Not at once: Node.js can hang if another call is cancelled from here (DESIGN.md).
       onReceiveStatus: (ended) =>
         // biome-ignore lint/style/noRestrictedGlobals: a real socket needs the real event loop, whatever the clock is
         setImmediate(() => {

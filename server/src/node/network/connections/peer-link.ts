@@ -126,7 +126,7 @@ export type CandidateAddresses = readonly [string, ...string[]];
 
 /**
  * The two connections to one peer, one for each direction: when to connect, at which address, and
- * when to give up. LINKS.md explains when the link counts as up.
+ * when to give up. DESIGN.md explains when the link counts as up.
  */
 export class PeerLink {
   readonly node: NodeId;

@@ -4,13 +4,13 @@ import { Fifo } from '@tuplet/proto';
 import type { Clock } from '../../../base/environment.ts';
 import { type FileAddress, placeAt } from '../../../base/file-address.ts';
 import type { LogIndex, PartitionId } from '../../../base/ids.ts';
-import { filterTestOf } from '../../../core/partition/jobs/history/block-filter.ts';
+import { filterTestOf } from '../../../core/partition/history/block-filter.ts';
 import {
   jobTestOf,
   matchesIn,
   withoutMatches,
-} from '../../../core/partition/jobs/history/block-search.ts';
-import type { Block, SpaceHistory } from '../../../core/partition/jobs/history/space-history.ts';
+} from '../../../core/partition/history/block-search.ts';
+import type { Block, SpaceHistory } from '../../../core/partition/history/space-history.ts';
 import type { FindFinished, FinishedFound, NumberedJob } from '../../../schema/gen/coordination.ts';
 import type { PartitionHost } from '../../replicas/partition-host.ts';
 
@@ -262,6 +262,7 @@ function filterAt({ place }: Block): FileAddress | undefined {
 }
 
 function damageOf({ count, firstMs, lastMs }: Block, message: string): string {
+  // biome-ignore lint/style/noRestrictedGlobals: it formats a time, and reads no clock.
   const [from, to] = [firstMs, lastMs].map((ms) => new Date(ms).toISOString());
   return `${count} jobs that ended from ${from} to ${to}: ${message}`;
 }

@@ -59,7 +59,7 @@ interface Shortage {
 }
 
 /** A Raft group with a replica on this node. */
-export interface LocalGroup {
+interface LocalGroup {
   readonly id: GroupId;
   readonly replica: {
     readonly id: number;

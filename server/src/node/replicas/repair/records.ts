@@ -2,7 +2,7 @@
 import { word } from '@tuplet/proto';
 import { type FileAddress, placeAt } from '../../../base/file-address.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
-import type { Block, SpaceHistory } from '../../../core/partition/jobs/history/space-history.ts';
+import type { Block, SpaceHistory } from '../../../core/partition/history/space-history.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import { noRow, type Row } from '../../../core/partition/store/rows.ts';
 import type { Copy, CopyKey } from '../../../schema/gen/coordination.ts';

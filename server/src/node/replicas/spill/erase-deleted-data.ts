@@ -7,7 +7,7 @@
 
 import { type FileAddress, placeAt } from '../../../base/file-address.ts';
 import type { PartitionId } from '../../../base/ids.ts';
-import type { Block, BlockPlace } from '../../../core/partition/jobs/history/space-history.ts';
+import type { Block, BlockPlace } from '../../../core/partition/history/space-history.ts';
 import type { FileWriter, StoredFile } from '../../storage/file-store.ts';
 import type { Storage } from '../../storage/storage.ts';
 import type { HostLife } from '../context/host-life.ts';

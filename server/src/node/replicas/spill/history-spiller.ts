@@ -5,8 +5,8 @@
 import { malformed, type Reader } from '@tuplet/proto';
 import type { FileAddress } from '../../../base/file-address.ts';
 import type { SpaceId } from '../../../base/ids.ts';
-import { filterOf } from '../../../core/partition/jobs/history/block-filter.ts';
-import type { Block, SpaceHistory } from '../../../core/partition/jobs/history/space-history.ts';
+import { filterOf } from '../../../core/partition/history/block-filter.ts';
+import type { Block, SpaceHistory } from '../../../core/partition/history/space-history.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import { readHistoryItem, type SavedBlock } from '../../../schema/gen/snapshot.ts';
 import { type FileWriter, packRecord } from '../../storage/file-store.ts';

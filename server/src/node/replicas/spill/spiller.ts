@@ -6,7 +6,7 @@ import { type Clock, DiskError } from '../../../base/environment.ts';
 import type { FileAddress } from '../../../base/file-address.ts';
 import type { PartitionId } from '../../../base/ids.ts';
 import { largeMemoryBytesMax } from '../../../base/limits.ts';
-import type { SpaceHistory } from '../../../core/partition/jobs/history/space-history.ts';
+import type { SpaceHistory } from '../../../core/partition/history/space-history.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import type { Row } from '../../../core/partition/store/rows.ts';
 import { FileDamaged } from '../../storage/damage.ts';

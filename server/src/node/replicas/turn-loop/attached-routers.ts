@@ -23,11 +23,11 @@ interface Attached {
 }
 
 /** The routers of a host, and their answers until the end of the turn. */
-export class Routers {
+export class AttachedRouters {
   readonly #attached = new Map<RouterId, Attached>();
   /** Whether answers wait, although their turn has ended. */
   isHolding = false;
-  /** Routers with pending answers, sorted by the time of their first answer. */
+  /** AttachedRouters with pending answers, sorted by the time of their first answer. */
   #due: Attached[] = [];
 
   add(port: RouterPort): void {
@@ -60,7 +60,7 @@ export class Routers {
   }
 
   /**
-   * Delivers the pending answers and returns their number. Routers can send new messages to the
+   * Delivers the pending answers and returns their number. AttachedRouters can send new messages to the
    * host in the meantime.
    */
   deliver(): number {

@@ -6,7 +6,7 @@ import type { HostLife } from '../context/host-life.ts';
 import type { HostOptions } from '../context/host-options.ts';
 import type { Groups } from '../raft-groups/groups.ts';
 import type { PartitionGroup } from '../raft-groups/partition-group.ts';
-import type { RouterPort, Routers } from './attached-routers.ts';
+import type { AttachedRouters, RouterPort } from './attached-routers.ts';
 import type { TurnLoop } from './turn-loop.ts';
 
 /**
@@ -31,7 +31,7 @@ const noEpoch = 0 as Term;
 interface DispatcherParts {
   readonly life: HostLife;
   readonly groups: Groups;
-  readonly routers: Routers;
+  readonly routers: AttachedRouters;
   readonly loop: TurnLoop;
 }
 

@@ -18,7 +18,7 @@ import type { SnapshotInstaller } from '../snapshots/snapshot-installer.ts';
 import type { Snapshotter } from '../snapshots/snapshotter.ts';
 import type { Eraser } from '../spill/erase-deleted-data.ts';
 import type { Spiller } from '../spill/spiller.ts';
-import type { Routers } from './attached-routers.ts';
+import type { AttachedRouters } from './attached-routers.ts';
 import { CommitNotifier } from './commit-notifier.ts';
 import { FastFailovers } from './fast-failover.ts';
 import type { MemoryCompactor } from './memory-compactor.ts';
@@ -72,7 +72,7 @@ assert(idleTickMs >= tickMs, 'an idle node must tick less often');
 interface LoopParts {
   readonly storage: Storage;
   readonly payloads: Payloads;
-  readonly routers: Routers;
+  readonly routers: AttachedRouters;
   readonly groups: Groups;
   readonly room: FullNode;
   readonly quotas: Quotas;

@@ -1,11 +1,11 @@
 import { hash64 } from '@tuplet/proto';
-import { exitCodes } from '@tuplet/tools/exit';
 import test, { type ExecutionContext } from 'ava';
 import { HostWorld } from '../../../../../sim/host-world.ts';
+import { exitCodes } from '../../../../base/exit-codes.ts';
 import { FormatError } from '../../../../base/format-error.ts';
 import type { GroupId, LogIndex, Term } from '../../../../base/ids.ts';
-import { explainStart } from '../../../../cli/start-failure.ts';
 import { Entry, EntryKind } from '../../../../core/raft/message.ts';
+import { explainStart } from '../../../../lifecycle/start-failure.ts';
 import { levels } from '../../../../schema/levels.ts';
 import { Storage } from '../../../storage/storage.ts';
 

@@ -9,7 +9,7 @@ import { present } from '../../../../base/assert.ts';
 import type { PartitionId, Sequence, SpaceId, TupleId } from '../../../../base/ids.ts';
 import { idleTimestampMs } from '../../../../base/limits.ts';
 import { plainDefinition } from '../../../../core/partition/grid/definition.ts';
-import { jobTestOf, withoutMatches } from '../../../../core/partition/jobs/history/block-search.ts';
+import { jobTestOf, withoutMatches } from '../../../../core/partition/history/block-search.ts';
 import { deletion, numbered, putting } from '../../../../core/partition/test/testing-changes.ts';
 import type { HostOptions } from '../../context/host-options.ts';
 

@@ -8,7 +8,7 @@ import {
   type TimestampMs,
   type TupleId,
 } from '../../../../base/ids.ts';
-import type { SpaceHistory } from '../../../../core/partition/jobs/history/space-history.ts';
+import type { SpaceHistory } from '../../../../core/partition/history/space-history.ts';
 import { PartitionState } from '../../../../core/partition/partition-state.ts';
 import { SnapshotCut } from '../../../../core/partition/snapshot/snapshot.ts';
 import { SnapshotLoader } from '../../../../core/partition/snapshot/snapshot-load.ts';
