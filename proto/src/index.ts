@@ -56,6 +56,7 @@ export {
   failureLimitMax,
   failuresMaxDefault,
   limits,
+  listedValuesMax,
   manyMax,
   noFailureLimit,
   timerMsMax,

@@ -65,3 +65,6 @@ export const doneBytesDefault: number = 256 * 1_024 * 1_024;
 
 /** Number of tags that a partition counts for a space. More are ids rather than kinds of jobs. */
 export const countedTagsMax = 63;
+
+/** Limits for the values of a named field that can have only some: their number, and the size of each. */
+export const listedValuesMax = { count: 256, bytes: 64 } as const;

@@ -6,21 +6,25 @@ import pickle
 import subprocess
 import sys
 from dataclasses import dataclass, field
-from datetime import date, datetime, timezone
+from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
+from functools import cached_property
 from typing import Annotated, Any, Literal
 from uuid import UUID, uuid4
 
+import pydantic
 import pytest
 from pydantic import (
     AfterValidator,
     AwareDatetime,
     Base64Bytes,
+    Base64Str,
     BaseModel,
     Field,
     RootModel,
     create_model,
     field_validator,
+    model_validator,
 )
 
 import tuplet
@@ -333,6 +337,10 @@ class Road(Street):
         (Base64Bytes, b"YWJjZA=="),
         (Street | Road, Road(name="Ring")),
         (float | Decimal, Decimal("0.1")),
+        (
+            Annotated[datetime, AfterValidator(lambda at: at.replace(hour=0))],
+            NOW.astimezone(timezone(timedelta(hours=1))),
+        ),
     ],
 )
 async def test_a_value_that_would_come_back_changed_is_not_stored(space, hint, value):
@@ -340,6 +348,8 @@ async def test_a_value_that_would_come_back_changed_is_not_stored(space, hint, v
     await space.define(Item)
     with pytest.raises(TupletError, match="field it of Item (would be read back|is invalid)"):
         await space.write(Item(it=value))
+    with pytest.raises(TupletError, match="field it of Item (would be read back|is invalid)"):
+        await space.update(where(Item), it=value)
     assert await space.count() == 0
 
 
@@ -350,3 +360,81 @@ async def test_a_decimal_is_not_sorted_as_text(space):
         await space.read_many(where(Item), order_by="price")
     with pytest.raises(TupletError, match="stored as a string"):
         await space.max(where(Item), "price")
+    Order = create_model("Order", id=(int, ...), item=(Item, ...))
+    await space.define(Order)
+    for field_path in ("item.price", "2.price"):
+        with pytest.raises(TupletError, match="stored as a string"):
+            await space.read_many(where(Order), order_by=field_path)
+
+
+class Line(BaseModel):
+    n: int
+    note: str | None = None
+
+    @cached_property
+    def double(self):
+        return 2 * self.n
+
+    @model_validator(mode="before")
+    @classmethod
+    def migrate(cls, given):
+        return {**given, "n": given["count"]} if "count" in given else given
+
+
+@pytest.mark.parametrize(
+    "arrange, names",
+    [(lambda x: sorted(x, key=lambda line: line.n), ["ann", "bob"]), (lambda x: x[-1:], ["ann"])],
+)
+async def test_unknown_and_missing_keys_stay_with_their_element(space, arrange, names):
+    Cart = create_model("Cart", id=int, lines=Annotated[list[Line], AfterValidator(arrange)])
+    await space.define(Cart, key="id", unique=True)
+    lines = {"bob": {"n": 2, "by": "bob"}, "ann": {"n": 1, "by": "ann"}}
+    await space.put(("cart", 1, list(lines.values())))
+    cart = await space.get(Cart, 1)
+    assert cart.lines[0].double == 2
+    for write in (lambda: space.put(cart), lambda: space.update(where(Cart, id=1), lines=cart.lines)):
+        await write()
+        assert await space.get("cart", 1) == ("cart", 1, [lines[name] for name in names])
+
+
+async def test_a_migration_drops_only_its_own_key(space):
+    Cart = create_model("Cart", id=int, line=Line)
+    await space.define(Cart, key="id", unique=True)
+    await space.put(("cart", 1, {"count": 1, "by": "ann"}))
+    cart = await space.get(Cart, 1)
+    cart.line.n = 2
+    await space.put(cart)
+    assert await space.get("cart", 1) == ("cart", 1, {"n": 2, "by": "ann"})
+
+
+async def test_a_step_keeps_a_taken_model_that_it_could_not_write(space):
+    Item = create_model("Item", text=Base64Str)
+    await space.define(Item)
+    await space.write_many([("item", "aGVsbG8="), ("job",)])
+    claim = await space.claim(("job",))
+    assert (await claim.step("take", lambda _: space.take(where(Item)))).text == "hello"
+    await claim.complete()
+
+
+async def test_a_long_enum_is_a_string(space):
+    Zone = enum.Enum("Zone", {f"Z{n}": f"z{n}" for n in range(300)})
+    Place = create_model("Place", zone=Zone)
+    await space.define(Place)
+    await space.write(Place(zone=Zone.Z7))
+    assert (await space.read(where(Place))).zone is Zone.Z7
+
+
+@dataclass
+class Tour:
+    streets: list[Street]
+
+
+@pydantic.dataclasses.dataclass
+class Checked:
+    n: int = Field(gt=0)
+
+
+@pytest.mark.parametrize("cls", [Tour, Checked])
+async def test_a_dataclass_that_would_not_match_its_annotations_is_rejected(space, cls):
+    with pytest.raises(TypeError, match="cannot"):
+        await space.define(cls)

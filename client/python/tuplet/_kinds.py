@@ -35,6 +35,8 @@ def definitions_of(cls: Any) -> list[dict[str, Any]]:
     if is_model(cls):
         hints = hints_of(cls).items()
         return [{"name": x, **_model_kind(f"{cls.__name__}.{x}", hint, {cls})} for x, hint in hints]
+    if hasattr(cls, "__pydantic_validator__"):
+        raise TypeError(f"cannot validate the Pydantic dataclass {cls.__name__}; use a BaseModel")
     names, hinted = [field.name for field in dataclasses.fields(cls)], get_type_hints(cls)
     return [{"name": x, **_kind(f"{cls.__name__}.{x}", hinted[x], _DATACLASS_TYPES)} for x in names]
 
@@ -60,10 +62,23 @@ def _kind(name: str, hint: Any, known: str) -> dict[str, Any]:
         [inner] = (each for each in arguments if each is not type(None))
         return {**_kind(name, inner, known), "nullable": True}
     if origin is Literal and all(isinstance(each, str) for each in arguments):
-        return {"kind": "string", "values": list(arguments)}
-    if origin is Any or origin in KINDS:
+        return _strings(list(arguments))
+    if origin is Any or (origin in KINDS and not any(map(_loses_class, arguments))):
         return {"kind": KINDS.get(origin, "unspecified")}
     raise TypeError(f"cannot store {name} of type {hint}; use one of {known}")
+
+
+def _loses_class(hint: Any) -> bool:
+    """Whether a value inside a dataclass's list or dict would be read back as a plain one."""
+    origin = get_origin(hint) or hint
+    is_class = dataclasses.is_dataclass(origin) or is_model(origin) or origin in (tuple, set)
+    return is_class or any(map(_loses_class, get_args(hint)))
+
+
+def _strings(values: list[str]) -> dict[str, Any]:
+    """The server checks up to 256 values of up to 64 bytes."""
+    is_short = len(values) <= 256 and all(len(each.encode()) <= 64 for each in values)
+    return {"kind": "string", "values": values} if is_short else {"kind": "string"}
 
 
 def _model_kind(name: str, hint: Any, seen: set[type]) -> dict[str, Any]:
@@ -78,7 +93,7 @@ def _model_kind(name: str, hint: Any, seen: set[type]) -> dict[str, Any]:
     if origin is Literal or (isinstance(origin, type) and issubclass(origin, Enum)):
         values = dumped(list(arguments or hint))
         if all(isinstance(each, str) for each in values):
-            return {"kind": "string", "values": values}
+            return _strings(values)
         return {"kind": "int" if all(type(each) is int for each in values) else "unspecified"}
     if is_model(origin):
         if origin not in seen:

@@ -6,11 +6,13 @@ Pydantic is no dependency: a program with a model has already imported it.
 from __future__ import annotations
 
 import sys
-from datetime import date, datetime
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Iterator, Sequence
+from datetime import date, datetime, timezone
 from decimal import Decimal
 from enum import Enum
 from functools import cache
-from typing import Annotated, Any, get_args
+from typing import Annotated, Any, get_args, get_origin
 from uuid import UUID
 
 from ._contract import TupletError
@@ -19,6 +21,7 @@ STORED_AS_STRING = (UUID, Decimal, date)
 """The types that a model stores as strings."""
 
 _UNKNOWN = "_tuplet_unknown"
+_ABSENT = "_tuplet_absent"
 _SCALARS = (type(None), bool, int, float, str, bytes, datetime)
 # Stored values have the names of the fields, and even a strict model must accept a UUID as a string.
 _AS_STORED: dict[str, Any] = {"by_name": True, "by_alias": False, "strict": False}
@@ -39,25 +42,37 @@ def hints_of(cls: Any) -> dict[str, Any]:
     return {name: field.annotation for name, field in cls.model_fields.items()}
 
 
-def dumped(value: Any, owner: type | None = None) -> Any:
+def dumped(
+    value: Any, owner: type | None = None, keeps: Callable[[str], bool] = lambda key: True
+) -> Any:
     """A copy of a value in its stored form, with the unknown keys that were read from an `owner`.
 
     `model_dump` would apply serializers and leave out excluded fields, contrary to the definition.
     """
     if isinstance(value, Enum):
         return dumped(value.value)
+    if isinstance(value, datetime) and value.utcoffset():
+        return value.astimezone(timezone.utc)
     if isinstance(value, _SCALARS):
         return value
     if isinstance(value, (list, tuple)):
-        return [dumped(each, owner) for each in value]
+        return [dumped(each, owner, keeps) for each in value]
     if isinstance(value, dict):
-        return {dumped(key): dumped(each, owner) for key, each in value.items()}
+        return {dumped(key): dumped(each, owner, keeps) for key, each in value.items()}
     if is_model(type(value)):
-        names = type(value).model_fields
-        fields = {name: each for name, each in vars(value).items() if name in names}
         unknown = vars(value).get(_UNKNOWN, {}).get(owner, {})
-        return dumped({**unknown, **fields, **(value.model_extra or {})}, owner)
+        kept = {key: each for key, each in unknown.items() if keeps(key)}
+        # For a schema in another language, a missing key and null can differ.
+        absent = vars(value).get(_ABSENT, ())
+        known = {k: x for k, x in _entries(value).items() if x is not None or k not in absent}
+        return dumped({**kept, **known}, owner, keeps)
     return str(value) if isinstance(value, STORED_AS_STRING) else value
+
+
+def _entries(model: Any) -> dict[str, Any]:
+    """Unlike `dict(model)`, this leaves out cached properties."""
+    fields = {name: x for name, x in vars(model).items() if name in type(model).model_fields}
+    return {**fields, **(model.model_extra or {})}
 
 
 def validated(cls: Any, values: dict[str, Any]) -> Any:
@@ -73,35 +88,126 @@ def validated(cls: Any, values: dict[str, Any]) -> Any:
 def _keep_unknown(value: Any, stored: Any, owner: type) -> None:
     """Lets each nested model carry the stored keys that it lacks. A newer program may have added them."""
     if isinstance(value, (list, tuple)) and isinstance(stored, list):
-        for each, source in zip(value, stored):
-            _keep_unknown(each, source, owner)
+        if not all(isinstance(each, _SCALARS) for each in value):
+            for each, source in zip(value, _sources(stored, dumped(value))):
+                _keep_unknown(each, source, owner)
     elif isinstance(stored, dict) and (isinstance(value, dict) or is_model(type(value))):
-        known = dict(value)
+        known = value if isinstance(value, dict) else _entries(value)
         for key in known.keys() & stored.keys():
             _keep_unknown(known[key], stored[key], owner)
-        unknown = {key: each for key, each in stored.items() if key not in known}
-        if unknown and not isinstance(value, dict):
-            vars(value)[_UNKNOWN] = {owner: unknown}  # `model_copy` keeps it, and `==` ignores it.
+        if not isinstance(value, dict):
+            # `model_copy` keeps these attributes, and `==` ignores them.
+            if unknown := {key: each for key, each in stored.items() if key not in known}:
+                vars(value)[_UNKNOWN] = {owner: unknown}
+            if absent := [key for key in known if key not in stored and known[key] is None]:
+                vars(value)[_ABSENT] = absent
+
+
+def _sources(stored: Sequence[Any], output: Sequence[Any]) -> Sequence[Any]:
+    """The stored element for each element of the output.
+
+    A validator can sort or filter a list, so elements are recognized by the values that it has left
+    alone. Equal ones keep their order.
+    """
+    if stored == output:
+        return stored
+    before, after = ([set(_leaves(each)) for each in elements] for elements in (stored, output))
+    counts = Counter(leaf for leaves in after for leaf in leaves)
+    added = counts - Counter(leaf for leaves in before for leaf in leaves)
+    unchanged = {path for path, _ in counts} - {path for path, _ in added}
+    sources: dict[int, Any] = {}
+    unused = dict(enumerate(before))
+
+    def match_by(paths: set[str]) -> None:
+        queues: defaultdict[object, deque[int]] = defaultdict(deque)
+        for at, leaves in unused.items():
+            queues[frozenset(x for x in leaves if x[0] in paths)].append(at)
+        for at, leaves in enumerate(after):
+            if at not in sources and (queue := queues[frozenset(x for x in leaves if x[0] in paths)]):
+                sources[at] = stored[queue[0]]
+                del unused[queue.popleft()]
+
+    match_by(unchanged)
+    # A default can look like the value of an element that was filtered out.
+    match_by(unchanged.intersection(*({path for path, _ in leaves} for leaves in unused.values())))
+    return [sources.get(at) for at in range(len(output))]
+
+
+def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, str]]:
+    if isinstance(value, (dict, list)):
+        for key, each in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from _leaves(each, f"{path}.{key}")
+    else:
+        yield path, str(value)
 
 
 def stored_model(model: Any) -> dict[str, Any]:
     """The values to write. Raises FIELD_MISMATCH unless a read would return an equal model."""
     cls = type(model)
-    values: dict[str, Any] = dumped(model, cls)
-    # A model can change, or skip its validation. A validator can change its argument.
-    again = validated(cls, dumped(values))
-    _check_storable(cls, values)
-    for name in cls.model_fields:
-        if name not in values or not _is_same(getattr(model, name), getattr(again, name)):
-            text = f"{_describe(cls, (name,))} would be read back as another value or class"
-            fix = "Move transformations out of the model, and give each union a discriminator."
-            raise TupletError("FIELD_MISMATCH", text, fix)
-    return values
+
+    def check(values: dict[str, Any]) -> None:
+        # A model can change, or skip its validation. A validator can change its argument.
+        again = validated(cls, dumped(values))
+        _check_storable(cls, values)
+        for name in cls.model_fields:
+            if name not in values or not _is_same(getattr(model, name), getattr(again, name)):
+                raise _changed(cls, name)
+
+    return dict(_checked_dump(model, cls, check))
+
+
+def stored_field(cls: Any, name: str, value: Any) -> Any:
+    """Like `stored_model` for one field. The validators of the model need all, so they do not run."""
+
+    def parsed(given: Any) -> Any:
+        try:
+            return _adapter(cls, name).validate_python(given, **_AS_STORED)
+        except Exception as error:
+            raise _mismatch(cls, error, name) from None
+
+    def check(stored: Any) -> None:
+        again = parsed(dumped(stored))
+        _check_storable(cls, {name: stored})
+        if not _is_same(output, again):
+            raise _changed(cls, name)
+
+    output = parsed(value)
+    return _checked_dump(output, cls, check)
+
+
+def _checked_dump(value: Any, owner: type, check: Callable[[Any], None]) -> Any:
+    """Leaves out unknown keys that a validator has migrated. They would overwrite their successors."""
+    keys: set[str] = set()
+
+    def remember(key: str) -> bool:
+        keys.add(key)
+        return True
+
+    def passes(stored: Any) -> bool:
+        try:
+            check(stored)
+        except TupletError:
+            return False
+        return True
+
+    whole = dumped(value, owner, remember)
+    if keys and passes(whole):
+        return whole
+    harmless = {key for key in keys if passes(dumped(value, owner, key.__eq__))}
+    rest = dumped(value, owner, harmless.__contains__) if keys else whole
+    check(rest)
+    return rest
+
+
+def _changed(cls: type, name: str) -> TupletError:
+    text = f"{_describe(cls, (name,))} would be read back as another value or class"
+    fix = "Move transformations out of the model, and give each union a discriminator."
+    return TupletError("FIELD_MISMATCH", text, fix)
 
 
 def _is_same(given: Any, again: Any) -> bool:
     if is_model(type(given)):
-        return type(given) is type(again) and _is_same(dict(given), dict(again))
+        return type(given) is type(again) and _is_same(_entries(given), _entries(again))
     if type(given) in STORED_AS_STRING and type(given) is not type(again):
         return False
     if isinstance(given, (list, tuple)) and isinstance(again, (list, tuple)):
@@ -112,23 +218,12 @@ def _is_same(given: Any, again: Any) -> bool:
     return bool(dumped(given) == dumped(again) or (given != given and again != again))
 
 
-def is_decimal(cls: Any, name: str) -> bool:
-    """Whether a field of a class can be a Decimal."""
-
-    def has_decimal(hint: Any) -> bool:
-        return hint is Decimal or any(map(has_decimal, get_args(hint)))
-
-    return is_model(cls) and name in cls.model_fields and has_decimal(hints_of(cls)[name])
-
-
-def stored_field(cls: Any, name: str, value: Any) -> Any:
-    """Like `stored_model` for one field. The validators of the model need all, so they do not run."""
-    try:
-        value = dumped(_adapter(cls, name).validate_python(dumped(value), **_AS_STORED))
-    except Exception as error:
-        raise _mismatch(cls, error, name) from None
-    _check_storable(cls, {name: value})
-    return value
+def is_decimal(hint: Any, path: Sequence[str]) -> bool:
+    """Whether the value at a path of names and positions can be a Decimal."""
+    if is_model(hint):
+        return bool(path) and is_decimal(hints_of(hint).get(path[0]), path[1:])
+    rest = path[1:] if get_origin(hint) in (list, tuple, dict) else path
+    return hint is Decimal or any(is_decimal(each, rest) for each in get_args(hint))
 
 
 @cache

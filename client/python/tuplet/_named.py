@@ -99,10 +99,13 @@ def path_of(template: object, field: int | str) -> str:
 
 def compared_path(template: object, field: int | str) -> str:
     """Like `path_of`, for a field that the server sorts or adds up."""
-    if is_decimal(type_of(template), str(field)):
+    cls, path = type_of(template), path_of(template, field)
+    position, *inner = path.split(".")
+    names = names_of(cls)[int(position) - 1 :] if cls and position.isdecimal() else []
+    if names and is_decimal(cls, [names[0], *inner]):
         text = f"the server cannot sort or add up {field}, because a Decimal is stored as a string"
         raise TupletError("FIELD_MISMATCH", text, "Use an int, such as cents.")
-    return path_of(template, field)
+    return path
 
 
 def normalized(field: int | str) -> str:
@@ -135,6 +138,20 @@ def as_fields(given: Any) -> Any:
         if not name.startswith("_") and not hasattr(cls, name):
             position_of(cls, name)
     return (tag_of(cls), *stored_values(given))
+
+
+def step_values(instance: Any) -> list[Any]:
+    """Like `stored_values`, but a model that cannot be written stays as it was read.
+
+    A step may have taken it.
+    """
+    try:
+        return stored_values(instance)
+    except TupletError:
+        cls, read = class_of(instance), getattr(instance, "_tuplet_read", None)
+        if read is None or validated(cls, dumped(read)) != instance:
+            raise
+        return [*(read[name] for name in names_of(cls)), *newer_fields(instance)]
 
 
 def stored_values(instance: Any) -> list[Any]:
@@ -171,8 +188,10 @@ def instance_of(cls: type, values: dict[str, Any], newer: tuple[Any, ...], store
     except TupletError as error:
         error.tuple = stored
         raise
+    # `model_copy` keeps these attributes, and `==` ignores them.
+    vars(model)["_tuplet_read"] = values
     if newer:
-        vars(model)["_tuplet_newer"] = newer  # `model_copy` keeps it, and `==` ignores it.
+        vars(model)["_tuplet_newer"] = newer
     return model
 
 

@@ -20,7 +20,7 @@ from ._named import (
     instance_of,
     is_type,
     names_of,
-    stored_values,
+    step_values,
 )
 from ._values import Timestamp, plain, value_of
 
@@ -60,7 +60,7 @@ def _wrapped(value: Any) -> Any:
                 f"a retry could not restore the {cls.__name__} that a step has returned;"
                 " decorate it with @tuplet.step_result"
             )
-        values = [declared_tag(cls), *stored_values(value)]
+        values = [declared_tag(cls), *step_values(value)]
         return {_NAMED: _wrapped(values), _NAMES: names_of(cls), _CLASS: _path(cls)}
     if isinstance(value, Enum) or (isinstance(value, tuple) and hasattr(value, "_fields")):
         fix = "its value" if isinstance(value, Enum) else "a dataclass, a dict or a plain tuple"

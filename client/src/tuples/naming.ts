@@ -1,4 +1,6 @@
 /** Converts between objects with named fields and the lists that the server stores. */
+
+import { isDeepStrictEqual } from 'node:util';
 import { isDate } from 'node:util/types';
 import { encodeTemplate, encodeTuple, Kind, kindNames, mostSimilar } from '@tuplet/proto';
 import { type Method, thrown } from '../base/caller.ts';
@@ -23,7 +25,9 @@ interface NamedField {
 
 /** Maps each `TupleType` and each of its tuples to their Naming. */
 const namings = newMark<Naming>();
-const mismatches = newMark<{ readonly error: TupletError; readonly stored: readonly Value[] }>();
+const mismatches = newMark<TupletError>();
+/** What a tuple with schemas was read from. */
+const storedValues = newMark<readonly Value[]>();
 /** The last type with schemas for each tag and its names. */
 const checkedNamings = new Map<string, Naming>();
 
@@ -45,7 +49,7 @@ export function namingOf(target: unknown): Naming | undefined {
 
 /** Why a tuple did not fit the schemas of its fields when it was read. Undefined if it did. */
 export function mismatchOf(tuple: unknown): TupletError | undefined {
-  return mismatches.get(tuple)?.error;
+  return mismatches.get(tuple);
 }
 
 /** The Naming for a tuple that a step has stored with its names. It has the schemas that this program has defined. */
@@ -64,6 +68,7 @@ export class Naming implements Converter, Names {
   readonly names: readonly string[];
   readonly definitions: readonly FieldDefinition[];
   readonly #fields: readonly NamedField[];
+  readonly #hasSchemas: boolean;
 
   /** Throws if a type cannot be that of a field. */
   constructor(tag: Value, types: FieldTypes | readonly FieldDefinition[]) {
@@ -83,6 +88,7 @@ export class Naming implements Converter, Names {
           return { definition: { name, ...schema.kind() }, schema };
         });
     this.definitions = this.#fields.map(({ definition }) => definition);
+    this.#hasSchemas = this.#fields.some(({ schema }) => schema);
     this.names = this.definitions.map(({ name }) => name);
   }
 
@@ -94,8 +100,7 @@ export class Naming implements Converter, Names {
       guarded(where, () => this.#where(given.length === 0 ? {} : this.#only(given)));
     const is = (tuple: unknown): boolean => tuple !== create && namingOf(tuple)?.tag === this.tag;
     namings.set(create, this);
-    if (this.#fields.some(({ schema }) => schema))
-      checkedNamings.set(`${this.tag} ${this.names}`, this);
+    if (this.#hasSchemas) checkedNamings.set(`${this.tag} ${this.names}`, this);
     Object.defineProperty(create, 'name', { value: String(this.tag) });
     return Object.assign(create, { where, is, tag: this.tag, fields: this.definitions }) as never;
   }
@@ -105,11 +110,12 @@ export class Naming implements Converter, Names {
     const tuple: Fields = {};
     for (const [at, { definition, convert, schema }] of this.#fields.entries()) {
       const value = values[at + 1] ?? null;
-      if (schema !== undefined) readField(tuple, definition.name, () => schema.read(value), values);
+      if (schema !== undefined) readField(tuple, definition.name, () => schema.read(value));
       else tuple[definition.name] = convert && value !== null ? convert(value) : value;
     }
     const arity = this.names.length + 1;
     if (values.length > arity) tuple[newerFields] = { naming: this, values: values.slice(arity) };
+    if (this.#hasSchemas) storedValues.set(tuple, values);
     namings.set(tuple, this);
     return tuple;
   }
@@ -120,14 +126,15 @@ export class Naming implements Converter, Names {
     return [this.tag, ...values, ...(this.#newerFieldsOf(tuple)?.values ?? [])];
   }
 
-  /** Like `toList`, but a tuple that did not fit stays as it was stored. A step may have taken it. */
+  /** Like `toList`, but a tuple that the program could not write stays as it was read. A step may have taken it. */
   toStepResult(tuple: unknown): readonly Writable[] {
     try {
       return this.toList(tuple);
     } catch (error) {
-      const { stored } = mismatches.get(tuple) ?? {};
-      if (stored === undefined) throw error;
-      return stored;
+      const stored = storedValues.get(tuple);
+      if (stored && (mismatchOf(tuple) || isDeepStrictEqual(this.convert(stored), tuple)))
+        return stored;
+      throw error;
     }
   }
 
@@ -226,17 +233,12 @@ export class Naming implements Converter, Names {
  * If the stored value does not fit, the field throws when the program uses it. Rejecting the call would lose a taken tuple,
  * and hide the other results.
  */
-function readField(
-  tuple: Fields,
-  name: string,
-  read: () => unknown,
-  stored: readonly Value[],
-): void {
+function readField(tuple: Fields, name: string, read: () => unknown): void {
   try {
     tuple[name] = read();
   } catch (cause) {
     const error = TupletError.from(cause);
-    if (mismatchOf(tuple) === undefined) mismatches.set(tuple, { error, stored });
+    if (mismatchOf(tuple) === undefined) mismatches.set(tuple, error);
     const get = (): never => {
       throw thrown(error, get);
     };

@@ -1,9 +1,9 @@
 /** Checks the values of a named field with a validator such as Zod, Valibot or ArkType. */
 import { isDeepStrictEqual } from 'node:util';
-import { type KindName, Timestamp } from '@tuplet/proto';
+import { decodeValue, type KindName, listedValuesMax, Timestamp } from '@tuplet/proto';
 import { errorFor, messageOf, type TupletError } from '../base/error.ts';
-import { hideUnknown, passUnknown, restoreUnknown } from './unknown-entries.ts';
-import { dateOf, fromStored, isRecord, toStored, type Writable } from './value.ts';
+import { hideUnknown, passUnknown, restoreUnknown, withoutUnknown } from './unknown-entries.ts';
+import { dateOf, fromStored, isRecord, valueBytes, type Writable } from './value.ts';
 
 /** The part of version 1 of https://standardschema.dev that the SDK uses. */
 export interface StandardSchema<Input = unknown, Output = Input> {
@@ -31,6 +31,8 @@ interface JsonSchema {
   readonly const?: unknown;
   readonly enum?: readonly unknown[];
   readonly anyOf?: readonly JsonSchema[];
+  readonly $ref?: string;
+  readonly $defs?: Readonly<Record<string, JsonSchema>>;
 }
 
 /** A field's definition without its name. */
@@ -92,44 +94,70 @@ export class FieldSchema {
   /** What to store for a value of the program. */
   write(given: unknown): Writable {
     const output = this.#stableOutput(given) ?? null;
-    const whole = restoreUnknown(given, output, this.#owner);
+    const restored = (keeps: (key: string) => boolean): Writable =>
+      restoreUnknown(given, output, this.#owner, keeps) as Writable;
+    const isHarmless = (whole: unknown): boolean => {
+      const again = this.#validateStored(this.#readBack(whole));
+      return (
+        !again.issues && isDeepStrictEqual(this.#readBack(again.value), this.#readBack(output))
+      );
+    };
+    const keys = new Set<string>();
+    const whole = restored((key) => keys.add(key).has(key));
+    if (keys.size === 0 || isHarmless(whole)) return whole;
     // A schema that migrates an entry also removes it. That entry would overwrite its successor at the next read.
-    const again = this.#validate(readBack(whole));
-    const isSame = !again.issues && isDeepStrictEqual(readBack(again.value), readBack(output));
-    return (isSame ? whole : output) as Writable;
+    for (const key of keys) if (!isHarmless(restored((other) => other === key))) keys.delete(key);
+    const rest = restored((key) => keys.has(key));
+    return isHarmless(rest) ? rest : restored(() => false);
   }
 
   /** The schema's output for a stored value. */
   read(stored: unknown): unknown {
     const input = withDates(stored);
-    const output = this.#output(input, 'has a stored value that no longer fits its schema');
+    const problem = 'has a stored value that no longer fits its schema';
+    const output = this.#output(this.#validateStored(input), problem, input);
     return hideUnknown(input, output, this.#owner);
   }
 
   /** Each read runs the schema again. So it must accept its own output, and must not change it a second time. */
   #stableOutput(given: unknown): unknown {
-    const output = this.#output(given, 'does not fit its schema');
-    const stored = readBack(output);
+    const result = this.#validateGiven(withoutUnknown(given));
+    const output = this.#output(result, 'does not fit its schema', given);
+    const stored = this.#readBack(output);
     const unstable = 'cannot be stored, because its schema would';
-    const again = this.#output(stored, `${unstable} reject it at the next read`);
-    if (isDeepStrictEqual(readBack(again), stored)) return output;
+    const rejects = `${unstable} reject it at the next read`;
+    const again = this.#output(this.#validateStored(stored), rejects, stored);
+    if (isDeepStrictEqual(this.#readBack(again), stored)) return output;
     const issues = [{ message: 'move the transformation out of the schema' }];
     throw this.#mismatch(`${unstable} change it at each read`, issues, given);
   }
 
-  #output(value: unknown, problem: string): unknown {
-    const result = this.#validate(value);
+  #output(result: Result, problem: string, value: unknown): unknown {
     if (result.issues !== undefined) throw this.#mismatch(problem, result.issues, value);
     return result.value;
   }
 
-  /** A tuple stores a missing value as null, so each stands for the other. But no schema must coerce one into 0. */
-  #validate(value: unknown): Result {
+  /** Null and undefined can stand for each other, but only if the schema then returns one of them. */
+  #validateGiven(value: unknown): Result {
     const result = this.#run(value);
-    if ((value ?? null) !== null || isEmpty(result)) return result;
+    if ((value ?? null) !== null || result.issues === undefined) return result;
     const other = this.#run(value === null ? undefined : null);
-    const isBetter = value === null ? !other.issues : result.issues && isEmpty(other);
-    return isBetter ? other : result;
+    return isEmpty(other) ? other : result;
+  }
+
+  /** A tuple stores a missing value as null. So null can get a default, but no schema must coerce it into 0 or 1970. */
+  #validateStored(value: unknown): Result {
+    const result = this.#run(value);
+    return value !== null || isEmpty(result) ? result : this.#run(undefined);
+  }
+
+  /** A value as the schema gets it after it was stored. */
+  #readBack(value: unknown): unknown {
+    try {
+      return withDates(fromStored(decodeValue(valueBytes(value ?? null))));
+    } catch (error) {
+      throw this.#mismatch('cannot be stored', [{ message: messageOf(error) }], value);
+    }
   }
 
   #run(value: unknown): Result {
@@ -139,10 +167,16 @@ export class FieldSchema {
     } catch (error) {
       return { issues: [{ message: `the schema threw ${messageOf(error)}` }] };
     }
-    if (!('then' in result)) return result;
-    // Zod also returns a promise if a check throws.
-    result.catch(() => {});
-    return { issues: [{ message: 'the schema threw, or is asynchronous; use a synchronous one' }] };
+    if ('then' in result) {
+      // Zod also returns a promise if a check throws.
+      result.catch(() => {});
+      return {
+        issues: [{ message: 'the schema threw, or is asynchronous; use a synchronous one' }],
+      };
+    }
+    // Zod coerces a missing string into this text, which it would reject in an object.
+    const isCoerced = value === undefined && !result.issues && result.value === 'undefined';
+    return isCoerced ? { issues: [{ message: 'it is missing' }] } : result;
   }
 
   #mismatch(problem: string, issues: readonly Issue[], value: unknown): TupletError {
@@ -160,19 +194,29 @@ function isEmpty(result: Result): boolean {
 }
 
 /** The kind of all values other than null. */
-function kindOf({ type = [], anyOf, const: only, enum: values }: JsonSchema): FieldKind {
-  const [member, ...others] = anyOf?.filter((each) => each.type !== 'null') ?? [];
-  if (member !== undefined && others.length === 0) return kindOf(member);
-  const listed = (only === undefined ? values : [only])?.filter((value) => value !== null);
-  if (listed?.every((value) => typeof value === 'string'))
-    return { kind: 'string', values: listed };
+function kindOf(schema: JsonSchema): FieldKind {
+  const members = membersOf(schema, schema.$defs ?? {}).filter(({ type }) => type !== 'null');
+  const lists = members.map((each) => ('const' in each ? [each.const] : each.enum));
+  if (lists.length > 0 && !lists.includes(undefined)) {
+    const listed = [...new Set(lists.flat())].filter((value) => value !== null);
+    if (listed.every(Number.isInteger)) return { kind: 'int' };
+    if (listed.every((value) => typeof value === 'string')) {
+      const fits = (value: string): boolean => Buffer.byteLength(value) <= listedValuesMax.bytes;
+      const isShort = listed.length <= listedValuesMax.count && listed.every(fits);
+      return { kind: 'string', ...(isShort && { values: listed }) };
+    }
+  }
+  const [{ type = [] } = {}, ...others] = members;
   const name = String([type].flat().filter((each) => each !== 'null'));
-  return { kind: jsonKinds[name] ?? 'any' };
+  return { kind: (others.length === 0 && jsonKinds[name]) || 'any' };
 }
 
-/** A value as a schema gets it after it was stored. Throws EncodeError. */
-function readBack(value: unknown): unknown {
-  return withDates(fromStored(toStored((value ?? null) as Writable)));
+/** The alternatives of a union, or the schema itself. Follows each reference once. */
+function membersOf(schema: JsonSchema, named: Readonly<Record<string, JsonSchema>>): JsonSchema[] {
+  if (schema.$ref === undefined)
+    return schema.anyOf?.flatMap((each) => membersOf(each, named)) ?? [schema];
+  const { [schema.$ref.replace('#/$defs/', '')]: target = {}, ...others } = named;
+  return membersOf(target, others);
 }
 
 /** Validators know only Date. */

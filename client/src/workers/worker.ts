@@ -27,6 +27,7 @@ import { claimLost } from '../engine/reasons.ts';
 import { errorOf } from '../engine/status.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { tupleOf } from '../tuples/answers.ts';
+import { mismatchOf } from '../tuples/naming.ts';
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';
 import { type BatchHandler, runBatch } from './batch.ts';
 import { ResumingStream, type StreamHost } from './resuming-stream.ts';
@@ -426,8 +427,21 @@ export class StreamWorker implements Worker {
       error instanceof Failure && !error.retry && onDead !== undefined && !claim.ending;
     if (listener === undefined && isPassedOn) return;
     const onFailure = (listener ?? warnOfFailure) as AnyHandler;
-    // If the listener throws, that is an uncaught exception, and the worker continues.
-    queueMicrotask(() => onFailure(error, claim));
+    queueMicrotask(async () => {
+      try {
+        await onFailure(error, claim);
+      } catch (thrown) {
+        // A field that does not fit its schema throws, and the listener may log the tuple.
+        const isFromTuple =
+          mismatchOf(claim.tuple) && TupletError.from(thrown).reason === 'FIELD_MISMATCH';
+        // Any other error is an uncaught exception, and the worker continues.
+        if (!isFromTuple)
+          return queueMicrotask(() => {
+            throw thrown;
+          });
+        warnOfFailure(error, claim);
+      }
+    });
   }
 
   /** Adds the stack of the program to an error of the worker. */

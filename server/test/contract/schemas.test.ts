@@ -212,3 +212,118 @@ testWithSpace('a schema is rejected where it would check nothing', async (t, spa
   ];
   for (const call of calls) await t.throwsAsync(async () => call(), { message: /schema/ });
 });
+
+const line = z.object({ sku: z.string().toUpperCase(), at: z.date(), n: z.int().default(1) });
+const byTime = (one: { at: Date }, other: { at: Date }) => Number(one.at) - Number(other.at);
+const lineSchemas = {
+  'changes values': [z.array(line), ['new', 'ann', 'bob']],
+  'sorts by a Date': [
+    z.array(line).transform((all) => all.toSorted(byTime)),
+    ['ann', 'new', 'bob'],
+  ],
+  filters: [
+    z.array(line).transform((all) => all.filter(({ at }) => Number(at) > 1)),
+    ['new', 'bob'],
+  ],
+} as const;
+
+for (const [what, [lines, owners]] of Object.entries(lineSchemas))
+  testWithSpace(`unknown entries keep their element in a list that ${what}`, async (t, space) => {
+    const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
+    const [ann, bob] = ['ann', 'bob'].map((by, at) => ({ sku: 'A', at: new Date(1 + 2 * at), by }));
+    await space.put(['cart', 1, [{ ...ann, n: 1 }, { ...bob }]]);
+    const cart = await space.read(Cart.where());
+    await space.put(Cart({ id: 1, lines: [{ sku: 'a', at: new Date(2) }, ...cart.lines] }));
+    const [, , stored] = await space.read(['cart', 1, m.listOf(m.record({}))]);
+    t.deepEqual(
+      stored.map((each) => each['by'] ?? 'new'),
+      [...owners],
+    );
+  });
+
+testWithSpace('the work for a list grows linearly', async (t, space) => {
+  let reads = 0;
+  const counted = ({ cents }: { cents: number }) => ({
+    get cents() {
+      reads += 1;
+      return BigInt(cents);
+    },
+  });
+  const lines = z.array(z.object({ cents: z.coerce.number() }).transform(counted));
+  const Cart = await space.define('cart', { fields: { lines } });
+  await space.write(['cart', Array.from({ length: 1_000 }, (_, cents) => ({ cents }))]);
+  await space.read(Cart.where());
+  t.true(reads < 10_000, `${reads} reads`);
+});
+
+testWithSpace('a migration drops only its own entry', async (t, space) => {
+  const stored = z.object({ plz: z.string().optional(), zip: z.string().optional() });
+  const fields = { id: m.int, address: stored.transform(({ plz, zip }) => ({ zip: plz ?? zip })) };
+  const Order = await space.define('order', { fields, ...byId });
+  await space.put(['order', 1, { plz: '1', floor: 3 }]);
+  const { address } = await space.read(Order.where());
+  await space.put(Order({ id: 1, address: { ...address, zip: '2' } }));
+  t.deepEqual(await space.get('order', 1), ['order', 1, { zip: '2', floor: 3 }]);
+  const Log = await space.define('log', { fields: { entry: z.record(z.string(), z.unknown()) } });
+  await t.notThrowsAsync(space.write(Log({ entry: address })));
+});
+
+const unwritable = {
+  'a small bigint': [z.object({ cents: z.bigint() }), { cents: 5n }],
+  'null for a default': [z.int().default(5), null],
+  'a missing string': [z.coerce.string(), undefined],
+  'a Set': [z.set(z.int()), new Set([1])],
+} as const;
+
+for (const [what, [it, value]] of Object.entries(unwritable))
+  testWithSpace(`${what} is not stored as something else`, async (t, space) => {
+    const Item = await space.define('item', { fields: { it } });
+    t.regex((await mismatchOf(t, () => Item({ it: value as never }))).field ?? '', /^it/);
+  });
+
+testWithSpace('a stored null is not read as 1970', async (t, space) => {
+  const Item = await space.define('item', { fields: { at: z.coerce.date() } });
+  await space.write(['item', null]);
+  const item = await space.read(Item.where());
+  await mismatchOf(t, () => item.at);
+});
+
+testWithSpace('a step keeps a taken tuple that it could not write', async (t, space) => {
+  const Item = await space.define('item', { fields: { price: z.string().transform(Number) } });
+  await space.writeMany([['item', '1.50'], ['job']]);
+  const claim = await space.claim(['job']);
+  t.is((await claim.step('take', () => space.take(Item.where()))).price, 1.5);
+  await claim.complete();
+});
+
+testWithSpace('onFailure can log a tuple that does not fit', async (t, space) => {
+  const Job = await space.define('job', { fields: { n: z.int().min(0) } });
+  await space.write(['job', -1]);
+  const logged: string[] = [];
+  const worker = space.worker(Job.where(), () => {}, {
+    onFailure: (_, { tuple }) => logged.push(JSON.stringify(tuple)),
+  });
+  await space.read(['job', -1], { states: ['dead'] });
+  await worker.close();
+  t.deepEqual(logged, []);
+});
+
+testWithSpace(
+  'the kind of a union, a reference or a long list is as in Python',
+  async (t, space) => {
+    const { fields } = await space.define('item', {
+      fields: {
+        numbers: z.literal([1, 2, 3]),
+        words: z.union([z.literal('a'), z.literal('b')]),
+        named: z.object({}).meta({ id: 'Named' }),
+        zone: z.enum(Intl.supportedValuesOf('timeZone')),
+      },
+    });
+    t.deepEqual(fields, [
+      { name: 'numbers', kind: 'int' },
+      { name: 'words', kind: 'string', values: ['a', 'b'] },
+      { name: 'named', kind: 'record' },
+      { name: 'zone', kind: 'string' },
+    ]);
+  },
+);

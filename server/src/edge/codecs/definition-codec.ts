@@ -11,6 +11,7 @@ import {
   Kind,
   keyOf,
   limits,
+  listedValuesMax,
   manyMax,
   parseFieldPath,
   positionalPath,
@@ -34,8 +35,6 @@ const weightMax = { weight: 1_000, characters: 64 };
 
 /** Maximum number of jobs in the period of a rate. */
 const rateCountMax = 999_999_999;
-/** Limits for the values of a field that can have only some. */
-const valuesMax = { count: 256, bytes: 64 };
 
 /** Throws RejectedError. */
 export function fieldPathOf(text: string, field: string): FieldPath {
@@ -167,11 +166,11 @@ function fieldDefinitionOf(message: contract.FieldDefinition): FieldDefinition {
   if (values.length > 0 && kind !== Kind.STRING)
     fail(`field ${name} has values, so it must be a string`);
   if (
-    values.length > valuesMax.count ||
-    values.some((each) => Buffer.byteLength(each) > valuesMax.bytes)
+    values.length > listedValuesMax.count ||
+    values.some((each) => Buffer.byteLength(each) > listedValuesMax.bytes)
   )
     fail(
-      `field ${name} can have up to ${valuesMax.count} values of up to ${valuesMax.bytes} bytes; make it a plain string`,
+      `field ${name} can have up to ${listedValuesMax.count} values of up to ${listedValuesMax.bytes} bytes; make it a plain string`,
     );
   return { name, kind, isNullable: nullable, values: [...new Set(values)].sort() };
 }
