@@ -176,7 +176,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
   readonly leaseMs: number;
   readonly random = random;
   readonly workers = new Set<StreamWorker>();
-  programId = 0;
+  #program: Program | undefined;
   readonly #options: ConnectOptions & { readonly name: string };
   readonly #clock: EngineClock;
   /** Undefined if the client's sockets and timers keep the process running. */
@@ -216,6 +216,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
       leases: () => [...this.#engines.keys(), ...this.workers].flatMap((each) => each.leases()),
     });
     this.#connection = connection;
+    connection.isBlocked = () => this.#program?.isLost === true;
     this.#engine = this.#addEngine(connection);
     connection.onChange = () => this.#reportStatus();
     this.#reportStatus();
@@ -258,10 +259,14 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
     for (const { stream } of this.workers) stream.pong();
   }
 
-  setProgram(id: number): void {
-    if (this.programId !== 0)
+  get programId(): number {
+    return this.#program?.id ?? 0;
+  }
+
+  setProgram(program: Program | undefined): void {
+    if (this.#program !== undefined)
       for (const each of [...this.#engines.keys(), ...this.workers]) each.forgetSessions();
-    this.programId = id;
+    this.#program = program;
   }
 
   /** Reports the status if it has changed. */
@@ -382,12 +387,16 @@ export function renewSessions(client: Client): void {
   if (client instanceof GrpcTuplet) client.renewSessions();
 }
 
-/**
- * Sets the id of the lock that `open` holds in the data folder, or 0 for none. The client forgets the sessions of an
- * earlier lock: their folder was replaced, and the new one can give their ids to other clients.
- */
-export function setProgram(client: Client, id: number): void {
-  if (client instanceof GrpcTuplet) client.setProgram(id);
+/** The lock that `open` holds in the data folder. */
+interface Program {
+  readonly id: number;
+  /** Whether the folder was replaced. The new one can give the ids of this client's sessions to other clients. */
+  readonly isLost: boolean;
+}
+
+/** While a lock is lost, the client does not reconnect. The next call of this function makes it forget its sessions. */
+export function setProgram(client: Client, program: Program | undefined): void {
+  if (client instanceof GrpcTuplet) client.setProgram(program);
 }
 
 /**

@@ -54,6 +54,8 @@ export class Connection {
   addresses: readonly string[];
   /** Called when the result of `isConnected` may have changed. */
   onChange: (() => void) | undefined;
+  /** While this returns true, no stream for sessions opens. */
+  isBlocked: () => boolean = () => false;
   readonly #seeds: readonly string[];
   readonly #dialer: Dialer;
   #home: DialedClient;
@@ -81,6 +83,7 @@ export class Connection {
   fork(): Connection {
     const other = new Connection(this.#seeds, this.#dialer, this.#dialer.dial(this.address));
     other.addresses = this.addresses;
+    other.isBlocked = this.isBlocked;
     return other;
   }
 
@@ -160,7 +163,10 @@ export class Connection {
 
   /** Opens an Exchange stream to the current server, or to the one at an address. */
   readonly exchange = (events: ChannelEvents, address?: string): Channel => {
-    if (address !== undefined && !this.#dialer.mayDial(address)) return unusable(events);
+    if (this.isBlocked()) return unusable(events, folderReplaced);
+    // Other nodes forward the calls for a node that must not get the token without encryption.
+    if (address !== undefined && !this.#dialer.mayDial(address))
+      return unusable(events, 'the connection would not be encrypted');
     const client = address === undefined ? this.#home : this.#dial(address);
     const call = client.call(exchangePath, {
       ...events,
@@ -217,6 +223,7 @@ export class Connection {
   /** Opens the stream of a worker, to the current server or to the one at an address. */
   openWork({ message, closed }: CallEvents, address?: string): WorkChannel {
     if (this.#state !== 'open') throw clientClosed(true);
+    if (this.isBlocked()) return unusable({ closed }, folderReplaced);
     const home = this.#home;
     const isHome = address === undefined || address === home.address;
     const events: CallEvents = {
@@ -294,12 +301,11 @@ export class Connection {
   }
 }
 
-/**
- * A channel that fails at once, for a node to which the client must not send its token without
- * encryption. Other nodes forward its calls.
- */
-function unusable(events: ChannelEvents): Channel {
-  const error = errorFor('CONNECTION_LOST', 'the connection would not be encrypted');
+const folderReplaced = 'the data folder was replaced';
+
+/** A channel that fails at once. */
+function unusable(events: Pick<ChannelEvents, 'closed'>, reason: string): Channel {
+  const error = errorFor('CONNECTION_LOST', reason);
   const timer = setImmediate(() => events.closed(error));
   return { send: () => false, close: () => clearImmediate(timer) };
 }

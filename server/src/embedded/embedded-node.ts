@@ -91,14 +91,14 @@ export class EmbeddedNode {
     if (this.#lock?.isLost) {
       this.#lock.release();
       this.#lock = undefined;
-      setProgram(this.#client, 0);
+      setProgram(this.#client, undefined);
       // The pause also gives a restore the time to put the next folder in place.
       this.#failed(replaced(this.#input.folder).message);
     }
     if (this.#lock !== undefined) return;
     try {
       this.#lock = new ProgramLock(this.#input.folder);
-      setProgram(this.#client, this.#lock.id);
+      setProgram(this.#client, this.#lock);
     } catch {
       // The next poll tries again. Sessions without a lock still have their leases.
     }

@@ -5,6 +5,8 @@ import * as fs from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import { connect } from '@tuplet/client';
+import { setProgram } from '@tuplet/client/internal';
 import test, { type ExecutionContext } from 'ava';
 import { t as m, type OpenOptions, type OpenSpace, open, TupletError } from '../../src/index.ts';
 import { freeClusterPort } from '../cluster/free-ports.ts';
@@ -240,6 +242,21 @@ test.serial('programs continue with the copy that has replaced their folder [4.3
   t.is(await second.count(), 4);
   t.notRegex(reasons.join(), /removed/, 'the old node must leave the new socket alone');
 });
+
+test.serial(
+  'a client sends nothing until it has noticed that its folder was replaced',
+  async (t) => {
+    const folder = temporaryFolder(t);
+    const space = await opened(t, folder);
+    await using client = await connect(folder);
+    setProgram(client, { id: 7, isLost: true });
+    await t.throwsAsync(client.space('default').write(['early'], { timeoutMs: 500 }));
+    const written = client.space('default').write(['late']);
+    setProgram(client, undefined);
+    await written;
+    t.deepEqual(await space.readMany([m.string]), [['late']]);
+  },
+);
 
 for (const processes of ['1', '2'])
   test.serial(
