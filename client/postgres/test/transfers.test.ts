@@ -624,14 +624,14 @@ test('an added field is loaded from its column, and never erases it', async (t) 
 });
 
 test('a load keeps the entries of a JSON column that a schema does not know', async (t) => {
-  const space = await newSpace('boxes');
+  const space = await newSpace('crates');
   postgres.sql(
-    `create table boxes (id int, size jsonb); insert into boxes values (1, '{"a":1,"b":2}')`,
+    `create table crates (id int, size jsonb); insert into crates values (1, '{"a":1,"b":2}')`,
   );
   const fields = { id: m.int, size: z.object({ a: z.int() }) };
-  const Box = await space.define('box', { fields, key: 'id', unique: true });
-  await load(space, Box, { database, table: 'boxes' });
-  t.deepEqual(await space.get('box', 1), ['box', 1, { a: 1, b: 2 }]);
+  const Crate = await space.define('crate', { fields, key: 'id', unique: true });
+  await load(space, Crate, { database, table: 'crates' });
+  t.deepEqual(await space.get('crate', 1), ['crate', 1, { a: 1, b: 2 }]);
 });
 
 test('a load rejects a repeated key, and a value that it would round', async (t) => {

@@ -11,7 +11,7 @@ const forward = `${partition}/splits/forward.js`;
 const clusterMap = 'server/dist/src/core/cluster/cluster-map.js';
 const blockers = `${partition}/splits/blockers.js`;
 const notifyStart = `${node}/calls/notify/notify-start.js`;
-const procedures = `${node}/router/procedures`;
+const procedures = `${node}/calls/router/procedures`;
 const notify = `${node}/calls/notify/notify.js`;
 
 export function one(name: string, file: string, find: string, replace: string): Mutant {

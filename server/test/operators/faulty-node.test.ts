@@ -60,7 +60,7 @@ const commands: {
   job: () => [[String(idIn(1 as PartitionId, 2 ** 40))], 3],
   history: () => [['none'], 3],
   redrive: () => [['none'], 3],
-  cancel: () => [['none'], 3],
+  cancel: () => [['none,...'], 3],
   'schedule create': (id) => [[`schedule-${id}`, '0 0 1 1 *', 'none']],
   'schedule list': () => [[]],
   'schedule pause': () => [['none'], 3],

@@ -841,3 +841,10 @@ test('every command has help with examples, and the program has a version', asyn
   for (const [name = ''] of commands) t.true(whole.out.includes(`  ${name} `), name);
   done(t, await tuplet('default', '--version'), /^\d+\.\d+\.\d+/);
 });
+
+test('a command runs in a working folder that was removed', (t) => {
+  const cwd = mkdtempSync(join(tmpdir(), 'tuplet-removed-'));
+  const script = 'rmdir "$PWD" && exec "$@"';
+  const args = ['-c', script, 'sh', process.execPath, tupletCommand, '--version'];
+  t.regex(spawnSync('sh', args, { cwd, encoding: 'utf8' }).stdout, /^\d+\.\d+\.\d+/);
+});

@@ -137,9 +137,9 @@ test('the programs of Getting started run, and mistakes do not break the page', 
     examples.slice(1).map(({ code }) => code),
     blocks.map(({ code }) => code),
   );
-  await page.getByLabel('Example').selectOption({ index: 3 });
+  await page.getByLabel('Example').selectOption({ index: 2 });
   await page.locator('.line', { hasText: 'squared' }).first().waitFor();
-  t.is(await editor(page).inputValue(), blocks[2]?.code ?? '');
+  t.is(await editor(page).inputValue(), blocks[1]?.code ?? '');
 
   await start(page, "for (;;) console.log('again');");
   await page.getByText('again').nth(10).waitFor();
