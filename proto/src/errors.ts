@@ -78,12 +78,6 @@ const ERROR_DOMAIN = 'tuplet.dev';
 /** The trailer that contains an encoded `google.rpc.Status`. */
 export const STATUS_TRAILER = 'grpc-status-details-bin';
 
-/**
- * The reason of a failure if a claim ended with its session, usually because a worker crashed. Part of the
- * log format.
- */
-export const crashReason = 'the worker’s session has ended';
-
 const TYPE_PREFIX = 'type.googleapis.com/';
 
 /**

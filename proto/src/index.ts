@@ -8,7 +8,6 @@ export { CompiledCut, hashesByPartition, partitionOfSlot } from './cut.ts';
 export { decodeTuple, decodeValue, decodeValues } from './decode.ts';
 export { encodeTuple, encodeValue, writeTuple } from './encode.ts';
 export {
-  crashReason,
   decodeStatus,
   type ErrorReason,
   encodeStatus,

@@ -2,6 +2,8 @@
  * Claims (semantics §5 and §9): each one ends for a valid reason, failures are counted, and the
  * results of completed work are written together or not at all.
  */
+
+import { serverReason } from '../../src/schema/job-reasons.ts';
 import { claimLostAt, type Settlings, settlingsOf, timeoutOf } from './claim-ends.ts';
 import {
   type Checker,
@@ -24,8 +26,8 @@ const failuresMaxDefault = 10;
 const crashesMaxDefault = 30;
 /** The reasons that the server itself gives. */
 const crashReasons: ReadonlySet<string | undefined> = new Set([
-  'the claim has timed out',
-  'the worker’s session has ended',
+  serverReason('timed-out'),
+  serverReason('crashed'),
 ]);
 const nothing: Settlings = [];
 

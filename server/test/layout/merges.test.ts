@@ -191,7 +191,7 @@ for (const change of [{ key: 2 }, { key: 1, unique: true }, { key: 1, split: fal
       await space.writeMany(numbers(100).map((at) => ['job', 100 * batch + at, at, payload]));
     const define = () => space.define('job', { ...change, version: 2 });
     const error = await t.throwsAsync(define, { message: /could not merge.* 4,096 tuples/ });
-    t.like(error, { reason: 'DEFINITION_INVALID' });
+    t.like(error, { reason: 'CANNOT_MERGE' });
     t.deepEqual((await space.definitions())[0], { tags: ['job'], key: 1, version: 1 });
     await space.delete(['job', m.atLeast(50), m.rest]);
     await define();

@@ -9,8 +9,8 @@ import {
   t,
   type Writable,
 } from '@tuplet/client';
-import { crashReason } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
+import { reasonText, serverReason } from '../../schema/job-reasons.ts';
 import { notCounted } from '../cluster-status/cluster-status.ts';
 import { clientCommand, examples, type Session, withClient } from '../connection/client-command.ts';
 import { failureGroups } from '../jobs/failures.ts';
@@ -234,6 +234,7 @@ async function failedOf(
   summaries: readonly Summary[],
   countsCrashes: boolean,
 ): Promise<readonly { readonly state: TupleState; readonly tuple: Tuple }[]> {
+  const crashReason = reasonText(serverReason('crashed'));
   const hasFailed = (tuple: Tuple): boolean => {
     const { failures = 0, job } = metaOf(tuple) ?? {};
     const isCrashed = job?.reasons.every((reason) => reason === crashReason) === true;

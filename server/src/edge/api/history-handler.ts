@@ -19,6 +19,7 @@ import type { RoutedSpace, SpaceDirectory } from '../../node/calls/router/contex
 import { type Failure, isFailure } from '../../schema/failure.ts';
 import type { HistoryQuery } from '../../schema/gen/coordination.ts';
 import type { FinishedJob, JobOutcome } from '../../schema/gen/results.ts';
+import { reasonText } from '../../schema/job-reasons.ts';
 import { receivedBytes } from '../codecs/decode.ts';
 import { spaceOf } from '../codecs/decode-fields.ts';
 import { instant, stored } from '../codecs/encode.ts';
@@ -243,12 +244,12 @@ function finishedJobOf(job: FinishedJob, showsWorkers: boolean): contract.Finish
     stored: stored(job.tuple),
     outcome: outcomeNumbers[job.outcome],
     endedAt: instant(job.endedAtMs),
-    reason: job.reason,
+    reason: reasonText(job.reason),
     attempts: job.attempts.map(({ startedAtMs, failedAtMs, worker, reason }) => ({
       startedAt: instant(startedAtMs),
       failedAt: instant(failedAtMs),
       worker: showsWorkers ? worker : '',
-      reason,
+      reason: reasonText(reason),
     })),
     steps: job.steps.map(({ name, result, atMs }) => ({ name, result, finishedAt: instant(atMs) })),
   };

@@ -21,6 +21,7 @@ import {
 } from '../../node/calls/notify/notify-start.ts';
 import { type Failure, isFailure } from '../../schema/failure.ts';
 import type { TupleState } from '../../schema/gen/results.ts';
+import { reasonText } from '../../schema/job-reasons.ts';
 import { receivedBytes, statesOf } from '../codecs/decode.ts';
 import { spaceOf } from '../codecs/decode-fields.ts';
 import { instant, stored } from '../codecs/encode.ts';
@@ -362,7 +363,7 @@ function eventOf({ event, partition, last, listed }: NotifyEvent): contract.Even
     old: event.old?.bytes,
     last,
     at: instant(event.timestampMs),
-    reason: event.reason,
+    reason: event.reason && reasonText(event.reason),
     outcome:
       event.outcome && (event.outcome === 'cancelled' ? JobOutcome.CANCELLED : JobOutcome.FAILED),
   };

@@ -13,6 +13,7 @@ import { fromByteString } from '../../schema/fields.ts';
 import type { ListedWaiter } from '../../schema/gen/coordination.ts';
 import type { StepWait } from '../../schema/gen/log.ts';
 import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
+import { reasonText } from '../../schema/job-reasons.ts';
 import { encodeCheck, encodePlace } from './check-codec.ts';
 import { type RouterCall, readerKindBits } from './decode.ts';
 import { definitionMessage } from './definition-codec.ts';
@@ -249,7 +250,7 @@ function jobOf(job: JobInfo, { id, writtenAtMs: sinceMs }: StoredTuple): contrac
     sessionId: session,
     claimedAt: instant(claimedAtMs),
     due: instant(dueMs),
-    reasons,
+    reasons: reasons.map(reasonText),
     crashes,
     steps: steps
       .filter(({ isOpen }) => !isOpen)
@@ -260,7 +261,8 @@ function jobOf(job: JobInfo, { id, writtenAtMs: sinceMs }: StoredTuple): contrac
         waitFor: waited && encodeStepWait(waited),
       })),
     begunSteps: steps.filter(({ isOpen }) => isOpen).map(({ name }) => name),
-    ending: reason === undefined ? undefined : { cause: causeNumbers[cause], reason },
+    ending:
+      reason === undefined ? undefined : { cause: causeNumbers[cause], reason: reasonText(reason) },
     waitFor: wait && !hasTurn ? { name: wait.name, ...(need && encodeStepWait(need)) } : undefined,
     place: hasTurn
       ? encodePlace(need && { owner: id, isJob: true, priority, sinceMs, need, kept })

@@ -19,16 +19,16 @@ import { DiskWorld, entryOf, markOf } from '../../../sim/disk-world.ts';
 import { repositoryRoot } from '../../../test/repository.ts';
 import { dataFormat } from '../../base/format-error.ts';
 import type { TimestampMs } from '../../base/ids.ts';
-import { jobReasons } from '../../core/partition/jobs/reasons.ts';
 import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';
 import { away, Driver, home, op } from '../../core/partition/test/testing-driver.ts';
 import { StepKind, Transition } from '../../core/raft/change.ts';
 import { encodeChange } from '../../core/raft/change-codec.ts';
 import { encodeConfiguration } from '../../core/raft/configuration-codec.ts';
 import { packRecord } from '../../node/storage/file-store.ts';
+import { serverReason } from '../job-reasons.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '22 23ce673386e8cc35';
+const pinned = '23 e6faac6e0e3363a9';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {
@@ -103,7 +103,7 @@ function otherSamples(): readonly (Uint8Array | string)[] {
   return [
     encodeTuple(values),
     keyOf(values),
-    ...Object.values(jobReasons).map(String),
+    serverReason('late', 1),
     ...[false, true].map((isSpread) => String(new Routing('space', isSpread).slotOfTag('tag'))),
     String(new KeyHasher(fieldPaths.slice(1, 4)).hashKey(encodeValue([1, 2, 3]))),
     encodeChange({ transition: Transition.auto, steps, context: Uint8Array.of(2) }),

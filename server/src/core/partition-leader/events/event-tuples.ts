@@ -24,6 +24,7 @@ import { assert } from '../../../base/assert.ts';
 import type { PartitionId, Slot } from '../../../base/ids.ts';
 import type { NewTuple, ReaderOptions } from '../../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../../schema/gen/map.ts';
+import { reasonText } from '../../../schema/job-reasons.ts';
 import type { SpaceEvent } from '../../partition/events/event-codec.ts';
 import { decodeEvent, tuplesIn } from '../../partition/events/event-codec.ts';
 import { eventSlot } from '../search/queues/queued-definitions.ts';
@@ -90,7 +91,7 @@ export class EventTuples {
       deliveries,
       failures,
       writtenAt: timestampOf(writtenAtMs),
-      ...(reason !== undefined && { reason }),
+      ...(reason !== undefined && { reason: reasonText(reason) }),
       ...(outcome !== undefined && { outcome }),
     };
     return new Map(Object.entries(details));

@@ -26,9 +26,6 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { isCopy } from '../context/own-definitions.ts';
 import { reorderWaits } from '../jobs/reorder-waits.ts';
 
-/** Routers of all versions search the message for this text, and then merge the tag. Do not reword it. */
-export const notMerged = 'because their partitions could not merge';
-
 /** How many calls can wait for the present one. Each can have 100 kB. */
 const callsMax = 256;
 
@@ -218,8 +215,8 @@ function needsOnePartition(
     definition.forbidsSplit === true && 'get split: false',
   ].find((text) => text !== false);
   if (broken === undefined) return undefined;
-  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} have split, and cannot ${broken} ${notMerged}; a merge needs at most 4,096 tuples and 2 MiB in each partition; retry when the tag is smaller, or use a new tag`;
-  return { reason: 'DEFINITION_INVALID', message };
+  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} have split, and cannot ${broken} because their partitions could not merge; a merge needs at most 4,096 tuples and 2 MiB in each partition; retry when the tag is smaller, or use a new tag`;
+  return { reason: 'CANNOT_MERGE', message };
 }
 
 function contradicted(definition: Definition, conflict: Conflict): Answer {

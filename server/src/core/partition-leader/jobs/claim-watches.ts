@@ -4,6 +4,7 @@ import { DeadlineHeap } from '../../../base/deadline-heap.ts';
 import { callKey, type RouterId, type SpaceId, type TupleId } from '../../../base/ids.ts';
 import type { WatchClaim } from '../../../schema/gen/coordination.ts';
 import type { Command } from '../../../schema/gen/log.ts';
+import { reasonText } from '../../../schema/job-reasons.ts';
 import { claimExists, deadlineOf, interruption } from '../../partition/jobs/job-life.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import type { Row } from '../../partition/store/rows.ts';
@@ -176,7 +177,7 @@ export class ClaimWatches implements RowObserver {
         this.#context.answer(from, call, {
           kind: 'rejected',
           reason: 'JOB_CANCELLED',
-          message: text,
+          message: reasonText(text),
         });
     } else if (deleted?.space === message.space)
       this.#context.answer(from, call, {

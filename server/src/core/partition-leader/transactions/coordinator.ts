@@ -32,8 +32,13 @@ import { ageOfNow, type Changes, type SentChange } from '../tuples/changes.ts';
 import type { LaterStages } from '../tuples/pipeline-stages.ts';
 import { withoutMovedClaims, withoutOtherHolders } from './moved-claims.ts';
 import { numberWrites } from './number-writes.ts';
-import { Participant, splitting } from './participant.ts';
-import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
+import { Participant } from './participant.ts';
+import type { PartRequest, Parts, ReadyPart } from './parts.ts';
+
+const stillSplitting: RequestRejection = {
+  reason: 'NO_LEADER',
+  message: 'a partition of the transaction is splitting or merging',
+};
 
 /**
  * An attempt ends if a partition has not voted for this long, in ms, because its intents keep other calls waiting. It
@@ -105,7 +110,7 @@ export class Coordinator {
   windDown(): void {
     this.participant.windDown();
     for (const attempt of [...this.#open.values()])
-      if (!attempt.isLogged) this.#refuse(attempt, splitting, this.#context.partition);
+      if (!attempt.isLogged) this.#refuse(attempt, { kind: 'splitting' }, this.#context.partition);
   }
 
   begin(sent: SentChange, asked: CommitChange): void {
@@ -212,7 +217,7 @@ export class Coordinator {
 
   #ask(attempt: Attempt, parts: readonly RequestedPart[]): void {
     if (this.participant.isPaused) {
-      this.#refuse(attempt, splitting, this.#context.partition);
+      this.#refuse(attempt, { kind: 'splitting' }, this.#context.partition);
       return;
     }
     const { partition: home, leadership, nowMs } = this.#context;
@@ -364,7 +369,7 @@ export class Coordinator {
 
   #refuse(
     attempt: Attempt,
-    verdict: Refusal | Extract<Verdict, { kind: 'moved' }>,
+    verdict: Exclude<Verdict, { kind: 'prepared' }>,
     from: PartitionId,
   ): void {
     const { sent } = attempt;
@@ -375,10 +380,10 @@ export class Coordinator {
     this.#abort(attempt);
     // The next attempt asks that partition first, and waits there.
     const pauseMs = from === sent.busyIn ? busyPauseMs : 0;
-    if (verdict.kind === 'rejected' && verdict.message === splitting.message) {
+    if (verdict.kind === 'splitting') {
       // If this partition is changing, its next leader gets the commit.
       if (from !== this.#context.partition)
-        this.#changes.retryAfterLayoutChange(sent, from, verdict);
+        this.#changes.retryAfterLayoutChange(sent, from, stillSplitting);
     } else if (verdict.kind === 'rejected') this.#changes.reject(sent, verdict);
     else if (verdict.kind === 'moved') this.#changes.answer(sent, verdict);
     else

@@ -17,20 +17,13 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import { eventOrderLock } from './event-order.ts';
 import { withoutMovedClaims } from './moved-claims.ts';
-import type { PartRequest, Parts, ReadyPart, Refusal } from './parts.ts';
+import type { PartRequest, Parts, ReadyPart } from './parts.ts';
 
 /** A part stops waiting if its home has not repeated the request for this long, in ms. */
 const silenceMsMax = 5 * askAgainMs;
 
 /** How long a part waits for a claimed or handed-over tuple, in ms. Shorter than the home's timeout for the vote. */
 const busyPartMsMax = 1_000;
-
-/** Homes of all versions recognize it by its message. Do not reword that. */
-export const splitting: Extract<Refusal, { kind: 'rejected' }> = {
-  kind: 'rejected',
-  reason: 'NO_LEADER',
-  message: 'a partition of the transaction is splitting or merging',
-};
 
 /** A lock would postpone the leases and claims that end meanwhile, so no tag is locked this many ms before one does. */
 const lockedTagsMs = 1_000;
@@ -90,9 +83,10 @@ export class Participant {
     if (known !== undefined) known.heardAtMs = nowMs;
     // Ignore a duplicate. Without room, ignore the request too: the home will resend it.
     if (known !== undefined || !ports.hasRoom()) return;
-    const rejection = this.isPaused ? splitting : rejectionOfSpace(this.#context, space);
+    const rejection = rejectionOfSpace(this.#context, space);
     if (state.family.layout > layout)
       this.#send({ kind: 'moved', layout: state.family.layout }, message);
+    else if (this.isPaused) this.#send({ kind: 'splitting' }, message);
     else if (rejection !== undefined) this.#send(merge(rejection, { kind: 'rejected' }), message);
     else {
       const { changes, missing } = withoutMovedClaims(this.#context, space, part.changes);
@@ -129,7 +123,7 @@ export class Participant {
     this.isPaused = true;
     for (const { message } of [...this.#preparing.values()]) {
       this.cancel(message.attempt);
-      this.#send(splitting, message);
+      this.#send({ kind: 'splitting' }, message);
     }
     for (const intent of this.#context.state.intents.all()) this.wound(intent);
   }

@@ -3,6 +3,7 @@ import { encodeValue, equalStored, FieldOffsets, matchTuple, Reader, Writer } fr
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import type { HistoryQuery, NumberedJob } from '../../../schema/gen/coordination.ts';
 import { type FinishedJob, readFinishedJob } from '../../../schema/gen/results.ts';
+import { reasonText } from '../../../schema/job-reasons.ts';
 import { someValue } from './block-filter.ts';
 
 const offsets = new FieldOffsets();
@@ -15,7 +16,7 @@ export function jobTestOf(query: HistoryQuery): (job: FinishedJob) => boolean {
     values.some((value) => equalStored(value, 0, value.length, bytes, start, end));
   const text = query.reason.toLowerCase();
   const hasText = ({ reason }: { readonly reason: string }): boolean =>
-    reason.toLowerCase().includes(text);
+    reasonText(reason).toLowerCase().includes(text);
   return (job) => {
     const { endedAtMs, outcome, tuple } = job;
     if (endedAtMs < sinceMs || endedAtMs >= untilMs || (id > 0 && id !== tuple.id)) return false;

@@ -3,6 +3,7 @@ import { equalBytes } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { AttemptId, Effect, NewTuple } from '../../../schema/gen/log.ts';
+import { serverReason } from '../../../schema/job-reasons.ts';
 import { endOf } from '../store/deadlines.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import { dateTuple, revealTuple, writeTuple } from '../tuples/write.ts';
@@ -23,7 +24,6 @@ import {
   takeTuple,
 } from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
-import { jobReasons } from './reasons.ts';
 import { copyOfStep } from './steps.ts';
 
 /** Ends an intent, if it exists. `decidedAtMs` is on the clock of its home. */
@@ -78,7 +78,7 @@ function change(state: JobParts, space: SpaceId, effect: Effect): Row {
   }
   if (effect.completes) completeJob(state, row, kind === 'remove');
   else if (effect.isTaken) takeTuple(state, row);
-  else if (kind === 'remove') deleteTuple(state, row, jobReasons.deleted);
+  else if (kind === 'remove') deleteTuple(state, row, serverReason('deleted'));
   else if (cancels !== undefined) cancelJob(state, row, cancels);
   return noRow;
 }

@@ -11,7 +11,6 @@
  * that can end it gets it. A job with steps leaves only through its own claim, or through `deleteTuple`.
  */
 
-import { crashReason } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { merge } from '../../../base/collections.ts';
 import type { SessionId, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
@@ -29,6 +28,7 @@ import type {
 } from '../../../schema/gen/log.ts';
 import type { Attempt, JobOutcome } from '../../../schema/gen/results.ts';
 import type { Restart } from '../../../schema/gen/snapshot.ts';
+import { serverReason } from '../../../schema/job-reasons.ts';
 import { endedAs, reasonFor } from '../events/event-codec.ts';
 import { handedBytes } from '../sessions/sessions.ts';
 import { endOf } from '../store/deadlines.ts';
@@ -46,7 +46,6 @@ import {
 } from './job.ts';
 import type { JobParts } from './job-parts.ts';
 import { jobWork } from './job-work.ts';
-import { jobReasons } from './reasons.ts';
 import { stepOfWait, withStep } from './steps.ts';
 import { sendEnds, sendRequests, waitPriorityOf } from './wait-requests.ts';
 
@@ -93,7 +92,7 @@ export function handleTimeout(state: JobParts, row: Row): void {
   if (loss !== undefined) endLostClaim(state, row, loss);
   else if (rows.isClaimed(row)) {
     forgetTake(state, row);
-    failJob(state, row, { reason: jobReasons.timedOut, isCrash: true });
+    failJob(state, row, { reason: serverReason('timed-out'), isCrash: true });
   } else if (rows.isExpired(row, state.timestampMs)) expire(state, row);
   else if (rows.leaseEndMs(row) <= state.timestampMs) noticeLease(state, row);
   else {
@@ -170,7 +169,8 @@ export function canBeTaken(state: JobParts, row: Row): boolean {
 export function refuseMisfit(state: JobParts, row: Row): void {
   const job = currentJob(state, row);
   if (job.ending !== undefined && canLeave(job)) admitsTake(state, [row], undefined);
-  else failJob(state, row, { reason: jobReasons.otherWorker, isFinal: true, skipsOnDead: true });
+  else
+    failJob(state, row, { reason: serverReason('other-worker'), isFinal: true, skipsOnDead: true });
 }
 
 /** Semantics 5.27: ends these jobs as if a plain take had found them. */
@@ -415,7 +415,7 @@ export function loseClaim(state: JobParts, row: Row, loss: ClaimLoss): void {
 }
 
 function endLostClaim(state: JobParts, row: Row, loss: ClaimLoss): void {
-  if (loss === 'crashed') failJob(state, row, { reason: crashReason, isCrash: true });
+  if (loss === 'crashed') failJob(state, row, { reason: serverReason('crashed'), isCrash: true });
   else {
     // No handler has begun, so this is not a release by the worker.
     endClaim(state, row);
@@ -662,7 +662,7 @@ export function deadlineOf(
 export function interruption(state: JobParts, row: Row, nowMs: number): string | undefined {
   const { ending, rules } = state.jobs.of(row);
   if (ending !== undefined) return ending.hasBegun ? undefined : ending.reason;
-  return deadlineOf(state, row) <= nowMs ? jobReasons.late(rules.deadlineMs) : undefined;
+  return deadlineOf(state, row) <= nowMs ? serverReason('late', rules.deadlineMs) : undefined;
 }
 
 /** A job as clients must see it: ending after its deadline, even if no change has noticed that yet. */
@@ -672,7 +672,7 @@ export function currentJob(
 ): Job {
   const job = state.jobs.of(row);
   if (deadlineOf(state, row) > state.timestampMs) return job;
-  const reason = jobReasons.late(job.rules.deadlineMs);
+  const reason = serverReason('late', job.rules.deadlineMs);
   return { ...job, ending: { cause: 'late', reason, hasBegun: false } };
 }
 
@@ -683,7 +683,7 @@ export function noticeDeadline(
   rules: Job['rules'] = state.jobs.of(row).rules,
 ): void {
   if (deadlineOf(state, row, rules) <= state.timestampMs)
-    beginEnding(state, row, 'late', jobReasons.late(rules.deadlineMs));
+    beginEnding(state, row, 'late', serverReason('late', rules.deadlineMs));
 }
 
 /** The first cause counts. */
@@ -698,7 +698,7 @@ function noticeLease(state: JobParts, row: Row): void {
   const { tuples, timestampMs } = state;
   if (tuples.rows.leaseEndMs(row) > timestampMs || !tuples.rows.outlastsLease(row)) return;
   tuples.renew(row, never);
-  interruptJob(state, row, 'expired', jobReasons.expired);
+  interruptJob(state, row, 'expired', serverReason('expired'));
 }
 
 /** Whether a job, or the run that follows it, is not ending. */

@@ -1,12 +1,12 @@
 /** Removes tuples whose files are damaged on all replicas, without reading them (semantics 4.31). */
 
 import type { Sequence, TupleId } from '../../../base/ids.ts';
+import { serverReason } from '../../../schema/job-reasons.ts';
 import { handedBytes } from '../sessions/sessions.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import { placeholderOf } from '../store/stub.ts';
 import { confirmTake, deleteTuple, forgetTake } from './job-life.ts';
 import type { JobParts } from './job-parts.ts';
-import { jobReasons } from './reasons.ts';
 
 /** Events and histories show each tuple as deleted, with its small fields. Returns their number. */
 export function removeLost(state: JobParts, ids: readonly TupleId[]): number {
@@ -29,7 +29,7 @@ export function removeLost(state: JobParts, ids: readonly TupleId[]): number {
     tuples.replace(row, { revision: rows.revision(row), bytes, leaseEndMs: timestampMs });
     // Its worker has the contents, and can still complete the job. If it does not, the tuple expires.
     if (rows.isClaimed(row)) continue;
-    deleteTuple(state, row, jobReasons.damaged);
+    deleteTuple(state, row, serverReason('damaged'));
   }
   return count;
 }

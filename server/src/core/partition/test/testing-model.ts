@@ -58,6 +58,7 @@ import type {
   StoredTuple,
   TupleState,
 } from '../../../schema/gen/results.ts';
+import { serverReason } from '../../../schema/job-reasons.ts';
 import type { SpaceEvent } from '../events/event-codec.ts';
 import type { OperationOutcome, Outcome } from '../outcome.ts';
 import {
@@ -433,7 +434,7 @@ export class StateModel {
   #noticeLease(tuple: ModelTuple): void {
     if (!this.#over(tuple) || !mayNeedCleanup(tuple)) return;
     tuple.leaseEndMs = undefined;
-    this.#interrupt(tuple, 'expired', 'the lease of the job has ended');
+    this.#interrupt(tuple, 'expired', serverReason('expired'));
   }
 
   #settle(command: SettleCommand): Outcome {
@@ -823,7 +824,7 @@ export class StateModel {
         if (!isDue) continue;
         this.#forgetTake(tuple);
         if (tuple.claim?.loss) this.#endLostClaim(tuple, tuple.claim.loss);
-        else this.#fail(tuple, { reason: 'the claim has timed out', isCrash: true });
+        else this.#fail(tuple, { reason: serverReason('timed-out'), isCrash: true });
       } else if (isExpired(tuple, this.timestampMs)) this.#leave(tuple, 'expired');
       else if (this.#over(tuple)) this.#noticeLease(tuple);
       else if (tuple.state === 'delayed' && isDue) this.#becomeReady(tuple);
@@ -952,7 +953,7 @@ export class StateModel {
 
   #endLostClaim(tuple: ModelTuple, loss: ClaimLoss): void {
     if (loss === 'unreceived') this.#release(tuple, 0);
-    else this.#fail(tuple, { reason: 'the worker’s session has ended', isCrash: true });
+    else this.#fail(tuple, { reason: serverReason('crashed'), isCrash: true });
   }
 
   /**

@@ -22,7 +22,6 @@ import {
 import { startSecured as start } from '../../../../test/gateway/secured.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 import { idIn, type PartitionId } from '../../../base/ids.ts';
-import { notMerged } from '../../../core/partition-leader/grid/define-calls.ts';
 import { toByteString } from '../../../schema/fields.ts';
 import type { MethodName } from '../../access/method-rights.ts';
 import { encodePlace } from '../../codecs/check-codec.ts';
@@ -318,10 +317,9 @@ test('a user with few rights can neither merge partitions nor see the tags of me
   const closedGroups = async () =>
     (await bare.call(contract.AdminService.methods.describeCluster, { withSpaces: true }))
       .closedGroups;
-  // The router merges if it finds this text in an error.
   const tags = ['secret', 'other'].map((each) => encodeValue(each));
   const failure = await bare.failure(methods.define, { space, definition: { tags } });
-  t.true(failure.message.includes(notMerged));
+  t.is(failure.reason, 'CANNOT_MERGE');
   t.deepEqual(await closedGroups(), []);
   await records.define('secret', { key: 1, split: false, version: 2 });
   t.like(await closedGroups(), [{ tags: [] }]);

@@ -5,7 +5,6 @@ import { groupBy } from '../../../../base/group-by.ts';
 import type { CallId, PartitionId } from '../../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../../base/limits.ts';
 import { contentBytes } from '../../../../core/partition/jobs/described.ts';
-import { notMerged } from '../../../../core/partition-leader/grid/define-calls.ts';
 import {
   answerTooLarge,
   type Failure,
@@ -104,8 +103,8 @@ export function defineCall(
     return invalid('DEFINITION_INVALID', 'definition.tags', message);
   }
   if (apart !== undefined) {
-    const message = `a split has separated the tags ${valueText(first)} and ${valueText(apart)}, and they cannot share a definition ${notMerged}; retry when they are smaller, or use new tags`;
-    return invalid('DEFINITION_INVALID', 'definition.tags', message);
+    const message = `a split has separated the tags ${valueText(first)} and ${valueText(apart)}, and they cannot share a definition because their partitions could not merge; retry when they are smaller, or use new tags`;
+    return invalid('CANNOT_MERGE', 'definition.tags', message);
   }
   return new DefinitionsCall(ports, number, partitions, { space: space.id, definition, canChange });
 }

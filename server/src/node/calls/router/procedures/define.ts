@@ -1,6 +1,5 @@
 /** Sets a definition, and first merges its tag if the definition needs that (semantics 6.19). */
 import { errorRow } from '@tuplet/proto';
-import { notMerged } from '../../../../core/partition-leader/grid/define-calls.ts';
 import { isFailure, partlyDone } from '../../../../schema/failure.ts';
 import type { Answer, DefineRequest } from '../context/request.ts';
 import type { RoutedSpace } from '../context/routing.ts';
@@ -22,7 +21,7 @@ export function* define({ record }: RoutedSpace, request: DefineRequest, spreads
   const layout = definition.tags.length > 1 ? 'unmoved' : 'whole';
   const step = { ...request, space, isStep: true };
   let answer = yield* perform(step);
-  // An error can repeat the caller's tags, so any caller can make it look like one that needs a merge.
+  // A caller that cannot change definitions must not cause merges.
   if (!request.canChange && needsMerge(answer)) return answer;
   for (let merges = 0; needsMerge(answer) && merges < mergesMax; merges += 1) {
     for (const tag of definition.tags) {
@@ -42,5 +41,5 @@ export function* define({ record }: RoutedSpace, request: DefineRequest, spreads
 }
 
 function needsMerge(answer: Answer): boolean {
-  return isFailure(answer) && answer.message.includes(notMerged);
+  return isFailure(answer) && answer.reason === 'CANNOT_MERGE';
 }

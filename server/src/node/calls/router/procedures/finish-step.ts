@@ -1,7 +1,6 @@
 /** Finishes the step that a job waits in, with a transaction that takes its matches (protocol A3). */
 import { limits, manyMax } from '@tuplet/proto';
 import { assert, present } from '../../../../base/assert.ts';
-import { jobReasons } from '../../../../core/partition/jobs/reasons.ts';
 import { stepOfWait } from '../../../../core/partition/jobs/steps.ts';
 import { untakenStates } from '../../../../core/partition/store/rows.ts';
 import { type Failure, invalid, isFailure } from '../../../../schema/failure.ts';
@@ -54,8 +53,7 @@ export function failureOfStep(
 ): Omit<StepFailed, 'call'> | undefined {
   const failed = { kind: 'step-failed', job, isShort: answer.kind === 'nothing' } as const;
   if (!isFailure(answer)) return answer.kind === 'committed' ? undefined : failed;
-  if (tooLargeReasons.has(answer.reason))
-    return { ...failed, failure: jobReasons.matchesTooLarge(wait.name) };
+  if (tooLargeReasons.has(answer.reason)) return { ...failed, failure: matchesTooLarge(wait.name) };
   return answer.reason === 'FIELD_MISMATCH' ? { ...failed, failure: answer.message } : failed;
 }
 
@@ -88,4 +86,8 @@ function* takeMatches(
 function isFull({ tuples }: Matches, answer: Extract<Answer, { kind: 'found' }>): boolean {
   const all = [...tuples, ...answer.tuples.map(({ bytes }) => bytes)];
   return all.reduce((sum, { length }) => sum + length, 0) > limits.tupleBytesMax;
+}
+
+function matchesTooLarge(step: string): string {
+  return `the tuples that step ${JSON.stringify(step)} waits for are too large: the limit is 3 MiB together with the job, and 16 MiB of work; wait for small tuples, and read the large data by their keys`;
 }
