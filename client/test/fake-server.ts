@@ -8,6 +8,7 @@ import {
   FieldOffsets,
   isProblem,
   matchTuple,
+  noMeter,
   type Template,
   type TupleBytes,
 } from '@tuplet/proto';
@@ -446,7 +447,7 @@ export class FakeServer {
 function matches(template: Template, bytes: TupleBytes): boolean {
   const offsets = new FieldOffsets();
   offsets.scan(bytes);
-  return matchTuple(template, bytes, offsets);
+  return matchTuple(template, bytes, offsets, noMeter);
 }
 
 /** A WriteResponse. */

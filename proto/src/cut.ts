@@ -4,6 +4,7 @@ import type { FieldPath } from './field-path.ts';
 import { hash32 } from './hash.ts';
 import { keyOf, writeFieldKey } from './key.ts';
 import { allHashes, type HashRange, KeyHasher } from './key-hash.ts';
+import { noMeter } from './meter.ts';
 import { tagsOf } from './slots.ts';
 import type { FieldOffsets } from './stored.ts';
 import type { Template } from './template.ts';
@@ -119,7 +120,7 @@ export class CompiledCut {
   moves(space: number, slot: number, tuple: Uint8Array, offsets: FieldOffsets): boolean {
     if (this.space !== space) return this.space === undefined && slot >= this.#slot;
     const found = this.#tags.ofTuple(tuple, offsets);
-    return found !== undefined && found.hasher.hashTuple(tuple, offsets) >= found.cut.hash;
+    return found !== undefined && found.hasher.hashTuple(tuple, offsets, noMeter) >= found.cut.hash;
   }
 
   /** Whether a cut between tags or keys can move a match. */

@@ -1,7 +1,7 @@
 /** Hashes the fields that a template fixes, so that a tuple finds the waiting templates that may match it. */
 import { hash32 } from './hash.ts';
 import { KEY_END, writeFieldKey, writeKey } from './key.ts';
-import { countBytes } from './match.ts';
+import { countBytes, type Meter } from './meter.ts';
 import type { FieldOffsets } from './stored.ts';
 import { type CompiledPattern, fixedValue } from './template.ts';
 import { Writer } from './wire.ts';
@@ -18,9 +18,11 @@ const keys = new Writer(1_024);
 export class FieldHashes {
   readonly #tuple: Uint8Array;
   readonly #offsets: FieldOffsets;
+  readonly #meter: Meter;
   readonly #hashes: (number | undefined)[] = [];
 
-  constructor(tuple: Uint8Array, offsets: FieldOffsets) {
+  constructor(tuple: Uint8Array, offsets: FieldOffsets, meter: Meter) {
+    this.#meter = meter;
     this.#tuple = tuple;
     this.#offsets = offsets;
   }
@@ -41,7 +43,7 @@ export class FieldHashes {
     if (size > readFieldBytesMax) return longKeyHash;
     keys.reset();
     writeFieldKey(keys, this.#tuple, offsets, field);
-    countBytes(keys.position);
+    countBytes(this.#meter, keys.position);
     const hash = hashOfKey(keys.bytes, keys.position);
     this.#hashes[field] = hash;
     return hash;

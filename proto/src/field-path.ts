@@ -2,7 +2,7 @@
 import { compareBytes, equalBytes, type Run } from './bytes.ts';
 import { KEY_END, writeKey } from './key.ts';
 import { limits } from './limits.ts';
-import { countBytes, matching } from './match.ts';
+import { countBytes, type Meter, noMeter } from './meter.ts';
 import { contentStart, type FieldOffsets, lengthAt, StoredTag } from './stored.ts';
 import type { Writer } from './wire.ts';
 
@@ -25,7 +25,7 @@ export const fieldPathLengthMax = 200;
  */
 export const fieldNamePattern: string = String.raw`[\p{ID_Start}_$][\p{ID_Continue}$\u200c\u200d]*`;
 
-/** Skipping an entry of a record costs as much as comparing this many bytes (see `matching`). */
+/** Skipping an entry of a record costs as much as comparing this many bytes. */
 const entryBytes = 8;
 
 const encoder = new TextEncoder();
@@ -77,31 +77,32 @@ export function locate(
   { field, keys }: FieldPath,
   bytes: Uint8Array,
   offsets: FieldOffsets,
+  meter: Meter,
 ): boolean {
   if (field >= offsets.arity) return false;
   located.start = offsets.start(field);
   located.end = offsets.end(field);
-  return enterAll(keys, bytes);
+  return enterAll(keys, bytes, meter);
 }
 
 /** Like `locate`, but begins at a stored value. */
 export function locateInside({ bytes, start, end }: Run, keys: FieldPath['keys']): boolean {
   located.start = start;
   located.end = end;
-  return enterAll(keys, bytes);
+  return enterAll(keys, bytes, noMeter);
 }
 
-function enterAll(keys: FieldPath['keys'], bytes: Uint8Array): boolean {
+function enterAll(keys: FieldPath['keys'], bytes: Uint8Array, meter: Meter): boolean {
   for (let at = 0; at < keys.length; at += 1)
-    if (!enter(keys[at] as Uint8Array, bytes)) return false;
+    if (!enter(keys[at] as Uint8Array, bytes, meter)) return false;
   return true;
 }
 
 /** Moves `located` from a record to the value of one of its keys. */
-function enter(key: Uint8Array, bytes: Uint8Array): boolean {
+function enter(key: Uint8Array, bytes: Uint8Array, meter: Meter): boolean {
   if (bytes[located.start] !== StoredTag.RECORD) return false;
   for (let at = contentStart(bytes, located.start); at < located.end; ) {
-    matching.bytes += entryBytes;
+    meter.add(entryBytes);
     const entry = contentStart(bytes, at);
     at = entry + lengthAt(bytes, at + 1);
     const keyStart = contentStart(bytes, entry);
@@ -120,11 +121,12 @@ export function writePathKey(
   path: FieldPath,
   bytes: Uint8Array,
   offsets: FieldOffsets,
+  meter: Meter,
 ): boolean {
   const { position } = writer;
-  const isThere = locate(path, bytes, offsets);
+  const isThere = locate(path, bytes, offsets, meter);
   if (isThere) writeKey(writer, bytes, located.start, located.end);
   else writer.byte(KEY_END);
-  countBytes(writer.position - position);
+  countBytes(meter, writer.position - position);
   return isThere;
 }

@@ -67,13 +67,13 @@ export {
   isOfKind,
   MATCHES,
   matchesNull,
-  matching,
   matchTuple,
   matchValue,
   missedBy,
   reservedTagOf,
   scheduleTag,
 } from './match.ts';
+export { type Meter, noMeter } from './meter.ts';
 export { NumberMap } from './number-map.ts';
 export { DecodeError, EncodeError, isProblem, type Problem, ProblemError } from './problem.ts';
 export { type Right, rightNames, rights } from './rights.ts';

@@ -3,6 +3,7 @@ import { equalBytes, type Run } from './bytes.ts';
 import { type FieldPath, located, locateInside, writePathKey } from './field-path.ts';
 import { hash32 } from './hash.ts';
 import { KEY_END, writeKey } from './key.ts';
+import type { Meter } from './meter.ts';
 import { contentStart, type FieldOffsets, lengthAt, StoredTag } from './stored.ts';
 import { type CompiledMatcher, type CompiledPattern, fixedValue } from './template.ts';
 import { Writer } from './wire.ts';
@@ -40,10 +41,10 @@ export class KeyHasher {
     this.#key = key;
   }
 
-  hashTuple(tuple: Uint8Array, offsets: FieldOffsets): number {
+  hashTuple(tuple: Uint8Array, offsets: FieldOffsets, meter: Meter): number {
     this.#begin();
     for (const path of this.#key) {
-      writePathKey(keys, path, tuple, offsets);
+      writePathKey(keys, path, tuple, offsets, meter);
       this.#addField();
     }
     return this.#hash;

@@ -2,6 +2,7 @@
 import { CompiledCut, hashesByPartition, partitionOfSlot, type Split, TagMap } from './cut.ts';
 import { keyOf, keyOfStored } from './key.ts';
 import { allHashes, type HashRange, KeyHasher } from './key-hash.ts';
+import { noMeter } from './meter.ts';
 import { initialPartitionOf, type Routing, tagsOf } from './slots.ts';
 import type { FieldOffsets } from './stored.ts';
 import type { Template } from './template.ts';
@@ -60,7 +61,7 @@ export class Layout {
   partitionOfTuple(slot: number, tuple: Uint8Array, offsets: FieldOffsets): number {
     const moved = this.#moved.size > 0 ? this.#moved.ofTuple(tuple, offsets) : undefined;
     if (moved === undefined) return this.#ofSlot(slot);
-    return partitionWith(moved, moved.hasher.hashTuple(tuple, offsets));
+    return partitionWith(moved, moved.hasher.hashTuple(tuple, offsets, noMeter));
   }
 
   /** The partition of the tuple with a unique key. Both arguments are canonical stored values. */

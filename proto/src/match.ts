@@ -2,6 +2,7 @@
 import { byteAt, compareBytes, equalBytes, type Run, startsWithBytes } from './bytes.ts';
 import { encodeValue } from './encode.ts';
 import { writeKey } from './key.ts';
+import { countBytes, type Meter, noMeter } from './meter.ts';
 import {
   contentStart,
   type FieldOffsets,
@@ -15,13 +16,6 @@ import type { CompiledEntry, CompiledMatcher, CompiledPattern, Template } from '
 import { Kind } from './value.ts';
 import { varintSize, Writer } from './wire.ts';
 
-/**
- * How many bytes all matches so far have read of lists, records and other long values. It replaces
- * a clock where code must be deterministic: compare it before and after.
- */
-export const matching: { bytes: number } = { bytes: 0 };
-/** A match that reads less than this of a value costs nothing extra. A power of two. */
-const readBytesMin = 64;
 /** An element of a list, or an entry of a record, costs as much as reading this many bytes. */
 const elementBytes = 32;
 
@@ -30,26 +24,33 @@ const elementBytes = 32;
  * that the template restricts. Reads each value at most `template.passes` times, even inside lists
  * and records.
  */
-export function matchTuple(template: Template, tuple: Uint8Array, offsets: FieldOffsets): boolean {
-  return missedBy(template, tuple, offsets) === MATCHES;
+export function matchTuple(
+  template: Template,
+  tuple: Uint8Array,
+  offsets: FieldOffsets,
+  meter: Meter,
+): boolean {
+  return missedBy(template, tuple, offsets, meter) === MATCHES;
 }
 
 /**
  * Like `matchTuple`, but begins with the alternative `from`, and can stop after each one: when
- * `matching.bytes` has reached `end`. Returns `MATCHES`, or the number of alternatives that do not match.
+ * `meter.bytes` has reached `end`. Returns `MATCHES`, or the number of alternatives that do not match.
  */
 export function missedBy(
   { alternatives }: Template,
   tuple: Uint8Array,
   offsets: FieldOffsets,
+  meter: Meter,
   from = 0,
   end: number = Number.POSITIVE_INFINITY,
 ): number {
   let missed = from;
   do {
-    if (matchPattern(alternatives[missed] as CompiledPattern, tuple, offsets)) return MATCHES;
+    if (matchPattern(alternatives[missed] as CompiledPattern, tuple, offsets, meter))
+      return MATCHES;
     missed += 1;
-  } while (missed < alternatives.length && matching.bytes < end);
+  } while (missed < alternatives.length && meter.bytes < end);
   return missed;
 }
 
@@ -66,17 +67,22 @@ export const damagedText = 'tuplet/damaged';
 /** Result of `missedBy` for a match. */
 export const MATCHES = -1;
 
-function matchPattern(pattern: CompiledPattern, tuple: Uint8Array, offsets: FieldOffsets): boolean {
+function matchPattern(
+  pattern: CompiledPattern,
+  tuple: Uint8Array,
+  offsets: FieldOffsets,
+  meter: Meter,
+): boolean {
   const { matchers, padded } = pattern;
   const { arity } = offsets;
   if (arity !== matchers.length && (!pattern.rest || arity < matchers.length)) return false;
   for (let i = 0; i < matchers.length; i += 1) {
     const matcher = matchers[i] as CompiledMatcher;
-    if (!matchValue(matcher, tuple, offsets.start(i), offsets.end(i))) return false;
+    if (!matchValue(matcher, tuple, offsets.start(i), offsets.end(i), meter)) return false;
   }
   for (let i = 0, at = matchers.length; i < padded.length && at < arity; i += 1, at += 1) {
     const matcher = padded[i] as CompiledMatcher;
-    if (!matchValue(matcher, tuple, offsets.start(at), offsets.end(at))) return false;
+    if (!matchValue(matcher, tuple, offsets.start(at), offsets.end(at), meter)) return false;
   }
   const kind = matchers[0]?.kind;
   if (kind === 'actual' || kind === 'any-of') return true;
@@ -107,43 +113,49 @@ export function matchValue(
   bytes: Uint8Array,
   start: number,
   end: number,
+  meter: Meter,
 ): boolean {
   switch (matcher.kind) {
     case 'any':
       return true;
     case 'actual':
-      countBytes(Math.min(end - start, matcher.end - matcher.start));
+      countBytes(meter, Math.min(end - start, matcher.end - matcher.start));
       return equalStored(matcher.bytes, matcher.start, matcher.end, bytes, start, end);
     case 'formal':
       return isOfKind(matcher.formal, byteAt(bytes, start));
     case 'number-range':
       return matchNumberRange(matcher, bytes, start);
     case 'octet-range':
-      return matchOctetRange(matcher, bytes, start, end);
+      return matchOctetRange(matcher, bytes, start, end, meter);
     case 'prefix': {
       if (byteAt(bytes, start) !== matcher.tag) return false;
       const { prefix } = matcher;
       const content = contentStart(bytes, start);
-      countBytes(Math.min(end - content, prefix.end - prefix.start));
+      countBytes(meter, Math.min(end - content, prefix.end - prefix.start));
       return startsWithBytes(bytes, content, end, prefix.bytes, prefix.start, prefix.end);
     }
     case 'any-of':
-      return findKey(matcher.keys, bytes, start, end) >= 0;
+      return findKey(matcher.keys, bytes, start, end, meter) >= 0;
     case 'negation':
-      return !matchValue(matcher.matcher, bytes, start, end);
+      return !matchValue(matcher.matcher, bytes, start, end, meter);
     case 'list':
       return (
-        byteAt(bytes, start) === StoredTag.LIST && matchList(matcher.pattern, bytes, start, end)
+        byteAt(bytes, start) === StoredTag.LIST &&
+        matchList(matcher.pattern, bytes, start, end, meter)
       );
     case 'list-of':
       return (
-        byteAt(bytes, start) === StoredTag.LIST && matchEach(matcher.matcher, bytes, start, end)
+        byteAt(bytes, start) === StoredTag.LIST &&
+        matchEach(matcher.matcher, bytes, start, end, meter)
       );
     case 'contains':
-      return byteAt(bytes, start) === StoredTag.LIST && matchContains(matcher, bytes, start, end);
+      return (
+        byteAt(bytes, start) === StoredTag.LIST && matchContains(matcher, bytes, start, end, meter)
+      );
     case 'record':
       return (
-        byteAt(bytes, start) === StoredTag.RECORD && matchRecord(matcher.entries, bytes, start, end)
+        byteAt(bytes, start) === StoredTag.RECORD &&
+        matchRecord(matcher.entries, bytes, start, end, meter)
       );
   }
 }
@@ -151,12 +163,7 @@ export function matchValue(
 const storedNull = encodeValue(null);
 
 export function matchesNull(matcher: CompiledMatcher): boolean {
-  return matchValue(matcher, storedNull, 0, storedNull.length);
-}
-
-/** Adds to `matching` that this many bytes of a value were read or encoded. */
-export function countBytes(count: number): void {
-  if (count >= readBytesMin) matching.bytes += count;
+  return matchValue(matcher, storedNull, 0, storedNull.length, noMeter);
 }
 
 /** Whether a stored value with this `StoredTag` has a kind. */
@@ -193,14 +200,15 @@ function matchOctetRange(
   bytes: Uint8Array,
   start: number,
   end: number,
+  meter: Meter,
 ): boolean {
   if (byteAt(bytes, start) !== range.tag) return false;
   if (range.lower !== null) {
-    const order = compareContent(range.tag, bytes, start, end, range.lower);
+    const order = compareContent(range.tag, bytes, start, end, range.lower, meter);
     if (order < 0 || (order === 0 && range.lowerExclusive)) return false;
   }
   if (range.upper === null) return true;
-  const order = compareContent(range.tag, bytes, start, end, range.upper);
+  const order = compareContent(range.tag, bytes, start, end, range.upper, meter);
   return order < 0 || (order === 0 && !range.upperExclusive);
 }
 
@@ -211,6 +219,7 @@ function compareContent(
   start: number,
   end: number,
   bound: Run,
+  meter: Meter,
 ): number {
   if (tag === StoredTag.TIMESTAMP) {
     readInstant(bytes, start, end);
@@ -220,7 +229,7 @@ function compareContent(
   }
   const content = contentStart(bytes, start);
   const boundContent = contentStart(bound.bytes, bound.start);
-  countBytes(Math.min(end - content, bound.end - boundContent));
+  countBytes(meter, Math.min(end - content, bound.end - boundContent));
   return compareBytes(bytes, content, end, bound.bytes, boundContent, bound.end);
 }
 
@@ -232,11 +241,12 @@ function findKey(
   bytes: Uint8Array,
   start: number,
   end: number,
+  meter: Meter,
 ): number {
   shared.reset();
   writeKey(shared, bytes, start, end);
   // The search compares up to eight keys.
-  matching.bytes += shared.position * 8;
+  meter.add(shared.position * 8);
   let low = 0;
   let high = keys.length;
   while (low < high) {
@@ -256,16 +266,17 @@ function matchList(
   bytes: Uint8Array,
   start: number,
   end: number,
+  meter: Meter,
 ): boolean {
   const { matchers } = pattern;
   let at = contentStart(bytes, start);
   for (let i = 0; i < matchers.length; i += 1) {
     if (at >= end) return false;
-    matching.bytes += elementBytes;
+    meter.add(elementBytes);
     const size = lengthAt(bytes, at + 1);
     const element = at + 1 + varintSize(size);
     at = element + size;
-    if (!matchValue(matchers[i] as CompiledMatcher, bytes, element, at)) return false;
+    if (!matchValue(matchers[i] as CompiledMatcher, bytes, element, at, meter)) return false;
   }
   return pattern.rest || at === end;
 }
@@ -276,14 +287,15 @@ function matchEach(
   bytes: Uint8Array,
   start: number,
   end: number,
+  meter: Meter,
 ): boolean {
   let at = contentStart(bytes, start);
   while (at < end) {
-    matching.bytes += elementBytes;
+    meter.add(elementBytes);
     const size = lengthAt(bytes, at + 1);
     const element = at + 1 + varintSize(size);
     at = element + size;
-    if (!matchValue(matcher, bytes, element, at)) return false;
+    if (!matchValue(matcher, bytes, element, at, meter)) return false;
   }
   return true;
 }
@@ -294,15 +306,16 @@ function matchContains(
   bytes: Uint8Array,
   start: number,
   end: number,
+  meter: Meter,
 ): boolean {
   const found = new Set<number>();
   const completesKeys = (from: number, to: number): boolean => {
-    const position = findKey(keys, bytes, from, to);
+    const position = findKey(keys, bytes, from, to, meter);
     return position >= 0 && found.add(position).size === keys.length;
   };
-  if (keys.length > 0 && !someElement(bytes, start, end, completesKeys)) return false;
+  if (keys.length > 0 && !someElement(bytes, start, end, meter, completesKeys)) return false;
   return others.every((each) =>
-    someElement(bytes, start, end, (from, to) => matchValue(each, bytes, from, to)),
+    someElement(bytes, start, end, meter, (from, to) => matchValue(each, bytes, from, to, meter)),
   );
 }
 
@@ -311,11 +324,12 @@ function someElement(
   bytes: Uint8Array,
   start: number,
   end: number,
+  meter: Meter,
   test: (start: number, end: number) => boolean,
 ): boolean {
   let at = contentStart(bytes, start);
   while (at < end) {
-    matching.bytes += elementBytes;
+    meter.add(elementBytes);
     const size = lengthAt(bytes, at + 1);
     const element = at + 1 + varintSize(size);
     at = element + size;
@@ -330,12 +344,13 @@ function matchRecord(
   bytes: Uint8Array,
   start: number,
   end: number,
+  meter: Meter,
 ): boolean {
   let at = contentStart(bytes, start);
   let next = 0;
   while (next < entries.length && at < end) {
     const { key, matcher } = entries[next] as CompiledEntry;
-    matching.bytes += elementBytes;
+    meter.add(elementBytes);
     const size = lengthAt(bytes, at + 1);
     const entry = at + 1 + varintSize(size);
     at = entry + size;
@@ -346,7 +361,7 @@ function matchRecord(
     if (order > 0) return false;
     if (order < 0) continue;
     const value = keyEnd + 1 + varintSize(lengthAt(bytes, keyEnd + 1));
-    if (!matchValue(matcher, bytes, value, at)) return false;
+    if (!matchValue(matcher, bytes, value, at, meter)) return false;
     next += 1;
   }
   return next === entries.length;

@@ -387,13 +387,17 @@ function containsCases(each) {
   each(contains(contains(actual(1), actual(2))), [[1], [2, 1]], [[1], [2]], [1, 2]);
 }
 
+function isMatch(template, stored) {
+  return proto.matchTuple(template, stored, new proto.FieldOffsets().scan(stored), proto.noMeter);
+}
+
 function match() {
   const cases = [];
   const add = (alternatives, ...tuples) => {
     const template = proto.compileTemplate(proto.encodeTemplate(alternatives));
     for (const tuple of tuples) {
       const stored = proto.encodeTuple(tuple);
-      const matches = proto.matchTuple(template, stored, new proto.FieldOffsets().scan(stored));
+      const matches = isMatch(template, stored);
       cases.push({ template: templateToJson(alternatives), tuple: tupleToJson(tuple), matches });
     }
   };

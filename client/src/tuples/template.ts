@@ -15,6 +15,7 @@ import {
   Kind,
   type MatcherSpec,
   matchTuple,
+  noMeter,
   type PatternSpec,
   positionalPath,
   type RangeFamily,
@@ -159,7 +160,7 @@ export function tupleTest(template: Uint8Array): (tuple: Uint8Array) => boolean 
   return (tuple) => {
     compiled ??= compileTemplate(template);
     if (isProblem(compiled)) throw new EncodeError(compiled);
-    return matchTuple(compiled, tuple, new FieldOffsets().scan(tuple));
+    return matchTuple(compiled, tuple, new FieldOffsets().scan(tuple), noMeter);
   };
 }
 

@@ -13,7 +13,6 @@ import {
   hashOfPattern,
   Kind,
   type MatcherSpec,
-  matching,
   matchTuple,
   shapeOf,
   Template,
@@ -21,6 +20,7 @@ import {
   type Value,
 } from '../index.ts';
 import { equalStored } from '../match.ts';
+import { noMeter } from '../meter.ts';
 
 function compiled(source: TemplateSpec): Template {
   const result = compileTemplate(encodeTemplate(source));
@@ -38,7 +38,7 @@ test('§2 a template matches stored bytes as the reference matcher matches value
       const ready = compiled(source);
       for (const tuple of tuples) {
         const bytes = encodeTuple(tuple);
-        const isMatch = matchTuple(ready, bytes, offsets.scan(bytes));
+        const isMatch = matchTuple(ready, bytes, offsets.scan(bytes), noMeter);
         if (isMatch) matched += 1;
         if (isMatch !== templateMatches(source, tuple)) return false;
       }
@@ -86,9 +86,11 @@ test("a tuple that matches an alternative has the hash of that alternative's sha
       return tuples.every((tuple) => {
         const bytes = encodeTuple(tuple);
         offsets.scan(bytes);
-        if (!matchTuple(template, bytes, offsets)) return true;
+        if (!matchTuple(template, bytes, offsets, noMeter)) return true;
         matched += 1;
-        return new FieldHashes(bytes, offsets).of(shape) === hashOfPattern(alternative, shape);
+        return (
+          new FieldHashes(bytes, offsets, noMeter).of(shape) === hashOfPattern(alternative, shape)
+        );
       });
     },
   );
@@ -96,19 +98,26 @@ test("a tuple that matches an alternative has the hash of that alternative's sha
   t.true(matched > 1_000, `only ${matched} tuples matched`);
 });
 
+const meter = {
+  bytes: 0,
+  add(bytes: number): void {
+    this.bytes += bytes;
+  },
+};
+
 test('a large field is hashed once for all shapes, and counts as work', (t) => {
   const bytes = encodeTuple(['a', 'x'.repeat(1_000), 1]);
-  const hashes = new FieldHashes(bytes, new FieldOffsets().scan(bytes));
-  const before = matching.bytes;
+  const hashes = new FieldHashes(bytes, new FieldOffsets().scan(bytes), meter);
+  const before = meter.bytes;
   for (const shape of [[1], [0, 1], [1, 2]]) hashes.of(shape);
-  t.is(Math.round((matching.bytes - before) / 1_000), 1);
+  t.is(Math.round((meter.bytes - before) / 1_000), 1);
 });
 
 test('a very large field is not read for its hash', (t) => {
   const bytes = encodeTuple([new Uint8Array(500_000), Array(1_000).fill('x'.repeat(400))]);
-  const before = matching.bytes;
-  new FieldHashes(bytes, new FieldOffsets().scan(bytes)).of([0, 1]);
-  t.is(matching.bytes, before);
+  const before = meter.bytes;
+  new FieldHashes(bytes, new FieldOffsets().scan(bytes), meter).of([0, 1]);
+  t.is(meter.bytes, before);
 });
 
 test('equal lists of any length have the same hash, even if their stored sizes differ', (t) => {
@@ -125,7 +134,7 @@ test('equal lists of any length have the same hash, even if their stored sizes d
       const [one, other] = pair.map((each): Value => Array(rows).fill(Array(100).fill(each)));
       const { alternatives } = compiled([{ matchers: [{ kind: 'actual', value: one as Value }] }]);
       const bytes = encodeTuple([other as Value]);
-      const hash = new FieldHashes(bytes, new FieldOffsets().scan(bytes)).of([0]);
+      const hash = new FieldHashes(bytes, new FieldOffsets().scan(bytes), noMeter).of([0]);
       t.deepEqual(
         alternatives.map((each) => hashOfPattern(each, [0])),
         [hash],
@@ -133,7 +142,7 @@ test('equal lists of any length have the same hash, even if their stored sizes d
     }
 });
 
-test('`matching` counts the work of each comparison', (t) => {
+test('the meter counts the work of each comparison', (t) => {
   const [any, long]: [MatcherSpec, string] = [{ kind: 'any' }, 'x'.repeat(99)];
   const actual = (value: Value): MatcherSpec => ({ kind: 'actual', value });
   const formal = (kind: Kind): MatcherSpec => ({ kind: 'formal', formal: kind });
@@ -174,8 +183,8 @@ test('`matching` counts the work of each comparison', (t) => {
   for (const [alternatives, tuple, cost] of cases) {
     const template = compiled(alternatives.map((matchers) => ({ matchers })));
     const bytes = encodeTuple(tuple);
-    const before = matching.bytes;
-    matchTuple(template, bytes, new FieldOffsets().scan(bytes));
-    t.is(matching.bytes - before, cost, inspect({ alternatives, tuple }, { depth: null }));
+    const before = meter.bytes;
+    matchTuple(template, bytes, new FieldOffsets().scan(bytes), meter);
+    t.is(meter.bytes - before, cost, inspect({ alternatives, tuple }, { depth: null }));
   }
 });

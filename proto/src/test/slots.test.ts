@@ -21,6 +21,7 @@ import {
   type TemplateSpec,
   type Value,
 } from '../index.ts';
+import { noMeter } from '../meter.ts';
 
 const routing = new Routing('jobs', true);
 const offsets = new FieldOffsets();
@@ -119,7 +120,7 @@ test("§6 a matching tuple is always in one of the template's slots [6.11]", (t)
     const slots = routing.slotsOfTemplate(ready);
     return [fields, [value, ...fields]].every((tuple) => {
       const bytes = encodeTuple(tuple);
-      if (!matchTuple(ready, bytes, offsets.scan(bytes))) return true;
+      if (!matchTuple(ready, bytes, offsets.scan(bytes), noMeter)) return true;
       matched += 1;
       const slot = routing.slotOfTuple(bytes, offsets);
       return slots?.includes(slot) ?? true;

@@ -21,6 +21,7 @@ import {
   Timestamp,
   type Value,
 } from '../index.ts';
+import { noMeter } from '../meter.ts';
 import type { InvalidReason } from '../problem.ts';
 
 const any: MatcherSpec = { kind: 'any' };
@@ -157,7 +158,7 @@ function matches(source: TemplateSpec, fields: readonly Value[]): boolean {
   const ready = compileTemplate(encodeTemplate(source));
   if (isProblem(ready)) throw new Error(ready.message);
   const bytes = encodeTuple(fields);
-  return matchTuple(ready, bytes, new FieldOffsets().scan(bytes));
+  return matchTuple(ready, bytes, new FieldOffsets().scan(bytes), noMeter);
 }
 
 const rejected: readonly (readonly [InvalidReason, string, string])[] = [
@@ -214,7 +215,9 @@ test('§2 a template in another valid encoding matches the same tuples', (t) => 
     if (isProblem(again)) return false;
     return tuples.every((fields) => {
       const bytes = encodeTuple(fields);
-      return matchTuple(again, bytes, offsets.scan(bytes)) === templateMatches(source, fields);
+      return (
+        matchTuple(again, bytes, offsets.scan(bytes), noMeter) === templateMatches(source, fields)
+      );
     });
   });
   fc.assert(property, { numRuns: 700 });
@@ -228,7 +231,7 @@ test('§2 a template in another valid encoding matches the same tuples', (t) => 
   ]);
   for (const unsorted of [inActual, inPattern]) {
     const ready = compileTemplate(hex(unsorted));
-    t.true(!isProblem(ready) && matchTuple(ready, record, offsets.scan(record)), unsorted);
+    t.true(!isProblem(ready) && matchTuple(ready, record, offsets.scan(record), noMeter), unsorted);
   }
 });
 
@@ -259,7 +262,7 @@ test('mutated templates are compiled or rejected, and never crash the matcher', 
     for (let hit = 0; hit < 2; hit += 1) copy[Math.floor(random() * copy.length)] = random() * 256;
     const ready = compileTemplate(copy);
     if (isProblem(ready)) rejections += 1;
-    else matchTuple(ready, bytes, offsets);
+    else matchTuple(ready, bytes, offsets, noMeter);
   }
   t.true(rejections > 5_000 && rejections < 30_000, `${rejections} rejections`);
 });

@@ -9,6 +9,7 @@ import {
   Kind,
   type MatcherSpec,
   matchTuple,
+  noMeter,
   type TemplateSpec,
   type Value,
 } from '@tuplet/proto';
@@ -236,7 +237,7 @@ function looks(spec: TemplateSpec, fields: readonly Value[]): { looks: number; b
       return typeof found === 'function' ? found.bind(target) : found;
     },
   });
-  matchTuple(compiled, counting, new FieldOffsets().scan(bytes));
+  matchTuple(compiled, counting, new FieldOffsets().scan(bytes), noMeter);
   return { looks: count, bytes: bytes.length };
 }
 

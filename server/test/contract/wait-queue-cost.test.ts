@@ -1,7 +1,7 @@
 /** What a delivery costs while many jobs wait (semantics 16.3). These tests count work, and never measure time. */
 import { type Claim, type Definition, t as m, type Space, type Transaction } from '@tuplet/client';
-import { matching } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
+import { comparedBytes } from '../../src/core/partition/store/test/testing-meter.ts';
 import { type House, startHouse } from './house.ts';
 import { numbers } from './ways-to-wait.ts';
 
@@ -159,7 +159,7 @@ async function costOfDelivery(
   await until(house, async () => (await space.count(orders, { states: ['waiting'] })) === count);
   await house.node.advance(1_000);
 
-  const [runs, entries, bytes] = [sale.totalRuns, entriesOf(house), matching.bytes];
+  const [runs, entries, bytes] = [sale.totalRuns, entriesOf(house), comparedBytes()];
   for (const [at, [item, amount]] of all.slice(-deliveries).reverse().entries()) {
     if (program.isCounted) await space.increment(['stock', item, m.int], 2, amount);
     else await space.write(['stock', item, amount]);
@@ -169,7 +169,7 @@ async function costOfDelivery(
   const cost = {
     runs: (sale.totalRuns - runs) / deliveries,
     entries: (entriesOf(house) - entries) / deliveries,
-    comparedBytes: (matching.bytes - bytes) / deliveries,
+    comparedBytes: (comparedBytes() - bytes) / deliveries,
   };
   const runsMax = Math.max(...sale.runs.values());
   t.log(`${count} jobs: ${JSON.stringify({ ...cost, runsMax })}`);

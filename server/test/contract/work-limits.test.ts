@@ -1,14 +1,15 @@
 /** Small requests that would cause much work, or a large log entry (semantics 10.15). */
 import { t as m } from '@tuplet/client';
-import { encodeTemplate, encodeTuple, matching } from '@tuplet/proto';
+import { encodeTemplate, encodeTuple } from '@tuplet/proto';
 import test from 'ava';
+import { comparedBytes } from '../../src/core/partition/store/test/testing-meter.ts';
 import { methods } from '../gateway/client.ts';
 import { commitOf, startHouse } from './house.ts';
 
 const { commit, take } = methods;
 
 const wideRecord = new Map(Array.from({ length: 60_000 }, (_, at) => [`${at}`, 1])).set('z', 1);
-/** What `matching` counts for finding the key `z` in it. */
+/** What the meter counts for finding the key `z` in it. */
 const wideKeyBytes = 8 * wideRecord.size;
 
 test('small puts cannot replace any number of large records in one step [10.15]', async (t) => {
@@ -73,12 +74,12 @@ test('many puts of one key do not read its large record many times [10.15]', asy
   await space.put(['doc', Object.fromEntries(wideRecord)]);
   await space.write(['job']);
   const claim = await space.claim(['job']);
-  const before = matching.bytes;
+  const before = comparedBytes();
   const puts = claim.complete((tx) => {
     for (let at = 0; at < 5_000; at += 1) tx.put(['doc', { z: 1 }]);
   });
   await puts.catch((error) => t.regex(String(error), /would touch/));
-  t.true(matching.bytes - before < 100 * wideKeyBytes, `${matching.bytes - before} bytes`);
+  t.true(comparedBytes() - before < 100 * wideKeyBytes, `${comparedBytes() - before} bytes`);
 });
 
 test('an entry reads the key of a job once, even if its first put makes that job large [10.15]', async (t) => {
@@ -93,9 +94,9 @@ test('an entry reads the key of a job once, even if its first put makes that job
   const put = (record: Map<string, number>) =>
     ({ kind: 'put', value: { tuple: encodeTuple(['doc', record]) } }) as const;
   const puts = [put(wideRecord), ...new Array(1_000).fill(put(new Map([['z', 1]])))];
-  const before = matching.bytes;
+  const before = comparedBytes();
   await bare.call(commit, commitOf({ kind: 'complete', value: claim }, ...puts));
-  t.true(matching.bytes - before < 100 * wideKeyBytes, `${matching.bytes - before} bytes`);
+  t.true(comparedBytes() - before < 100 * wideKeyBytes, `${comparedBytes() - before} bytes`);
   t.deepEqual(await space.get('doc', 1), ['doc', { z: 1 }]);
 });
 
@@ -125,9 +126,9 @@ test('the work of an increment does not grow with the number of claims [3.11]', 
   await space.writeMany(Array.from({ length: 400 }, () => ['order']));
   const workWith = async (moreClaims: number): Promise<number> => {
     await space.claimMany(['order'], { min: moreClaims, limit: moreClaims });
-    const before = matching.bytes;
+    const before = comparedBytes();
     await space.increment(['stock', 7, m.atLeast(1)], 2, -1);
-    return matching.bytes - before;
+    return comparedBytes() - before;
   };
   const [few, many] = [await workWith(4), await workWith(396)];
   t.true(many < 1.2 * few, `${few} bytes with 4 claims, and ${many} with 400`);

@@ -3,7 +3,14 @@
 import { existsSync } from 'node:fs';
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import type { Client } from '@tuplet/client';
-import { compileTemplate, FieldOffsets, isProblem, Layout, matchTuple } from '@tuplet/proto';
+import {
+  compileTemplate,
+  FieldOffsets,
+  isProblem,
+  Layout,
+  matchTuple,
+  noMeter,
+} from '@tuplet/proto';
 import { BackupError } from '../../base/backup-error.ts';
 import type { SpaceId, TupleId } from '../../base/ids.ts';
 import { routingOf } from '../../core/cluster/space-checks.ts';
@@ -181,7 +188,7 @@ function matcherOf(
   if (wanted !== undefined && isProblem(wanted)) throw new BackupError(wanted.message);
   const offsets = new FieldOffsets();
   return (bytes, from = 0, to = bytes.length) =>
-    wanted === undefined || matchTuple(wanted, bytes, offsets.scan(bytes, from, to));
+    wanted === undefined || matchTuple(wanted, bytes, offsets.scan(bytes, from, to), noMeter);
 }
 
 /** `found`: the definitions in a partition. */

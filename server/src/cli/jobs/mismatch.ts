@@ -8,6 +8,7 @@ import {
   compileTemplate,
   isProblem,
   matchValue,
+  noMeter,
 } from '@tuplet/proto';
 import { formatValue } from '../language/format.ts';
 import { formatMatcher, matcherKind, valueIn, valuesIn } from '../language/format-template.ts';
@@ -46,7 +47,7 @@ function failedFields(pattern: CompiledPattern, values: readonly CompiledMatcher
   const failed = allMatchers(pattern).flatMap((matcher, at) => {
     const value = values[at];
     if (value?.kind !== 'actual') return [];
-    return matchValue(matcher, value.bytes, value.start, value.end) ? [] : [at];
+    return matchValue(matcher, value.bytes, value.start, value.end, noMeter) ? [] : [at];
   });
   return isOfLength ? failed : [...failed, 'length'];
 }

@@ -4,7 +4,7 @@
  * describes how its parts work together.
  */
 
-import { type Fifo, matching } from '@tuplet/proto';
+import type { Fifo } from '@tuplet/proto';
 import { unreachable } from '../../base/assert.ts';
 import type {
   LogIndex,
@@ -51,7 +51,7 @@ import { HistoryLimits } from './jobs/history-limits.ts';
 import { Sweeps } from './jobs/sweeps.ts';
 import { WakeUps } from './jobs/wake-ups.ts';
 import { Mutations } from './mutations.ts';
-import { beginWork, rowBytes } from './search/comparison-budget.ts';
+import { rowBytes } from './search/comparison-budget.ts';
 import type { Queue } from './search/queues/queue.ts';
 import type { SearchCaller } from './search/searches.ts';
 import { RepeatedReceipts } from './sessions/repeated-receipts.ts';
@@ -120,7 +120,9 @@ export class Leader implements RowObserver {
   readonly #limiter: Limiter;
 
   constructor(options: LeaderOptions) {
-    const context = new LeaderContext(options);
+    const context = new LeaderContext(options, (intent) =>
+      this.#mutations.coordinator.participant.wound(intent),
+    );
     this.#context = context;
     this.#takes = new Takes(context);
     this.#outboxMessages = new OutboxMessages(context, this.#takes);
@@ -138,7 +140,6 @@ export class Leader implements RowObserver {
     this.#transactionReads = new TransactionReads(context, this.#waiters);
     this.#validations = new Validations(context, this.#waiters, this.#callWaiters);
     this.#repeatedReceipts = new RepeatedReceipts(context);
-    context.wound = (intent) => this.#mutations.coordinator.participant.wound(intent);
     this.#claims = new ClaimWatches(context);
     this.#readers = new ReaderCalls(context, this.#takes, this.#outboxMessages);
     this.#defines = new DefineCalls(context);
@@ -366,7 +367,7 @@ export class Leader implements RowObserver {
       this.#claims.settle();
       this.#reads.settle();
       // The reads may have used up the limit, and an index that cannot compare a job is broken.
-      beginWork(limits);
+      this.#context.comparisons.beginWork(limits.comparedBytesMax);
       queues.resume(2 * limits.searchSliceRows * rowBytes);
       indexes.build();
       searches.resume(limits.searchSliceRows * rowBytes);
@@ -414,7 +415,7 @@ export class Leader implements RowObserver {
    * Call it about every 100 ms, under load more often, and when `dueInMs` has passed. See `rests`.
    */
   tick(): void {
-    beginWork(this.#context.limits);
+    this.#context.comparisons.beginWork(this.#context.limits.comparedBytesMax);
     this.#historyLimits.refresh();
     this.#takes.stages.tick();
     this.#housekeeping.tick();
@@ -747,11 +748,11 @@ export class Leader implements RowObserver {
     let bytesLeft = limits.comparedBytesMax;
     const canContinue = (): boolean => bytesLeft >= 0 && ports.hasRoom();
     const resumeFirst = (calls: Fifo<() => void>): void => {
-      const before = matching.bytes;
+      const before = this.#context.comparisons.bytes;
       calls.shift()?.();
-      bytesLeft -= matching.bytes - before;
+      bytesLeft -= this.#context.comparisons.bytes - before;
     };
-    beginWork(limits);
+    this.#context.comparisons.beginWork(limits.comparedBytesMax);
     queues.refresh();
     this.#jobWaiters.resume(8 * sliceBytes);
     do {
@@ -766,6 +767,6 @@ export class Leader implements RowObserver {
       freed.length + queues.opened.size + queues.rebuilt.size > 0 ||
       (parked.hasResumed && canContinue())
     );
-    beginWork(limits);
+    this.#context.comparisons.beginWork(limits.comparedBytesMax);
   }
 }

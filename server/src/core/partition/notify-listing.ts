@@ -1,6 +1,5 @@
 /** Reads what a notify stream sends next: events, or present tuples (semantics 8.11). */
 
-import { matching } from '@tuplet/proto';
 import { notifyMessageBytes } from '../../base/limits.ts';
 import type { EventsOutcome, Listing, TupleSlice } from '../../schema/gen/coordination.ts';
 import type { EventPlace, StoredTuple } from '../../schema/gen/results.ts';
@@ -11,7 +10,7 @@ import { noRow, type Row } from './store/rows.ts';
 
 /** How many tuples are compared for one slice. This takes less than 1 ms. */
 const rowsMax = 1_000;
-/** Maximum number of bytes that templates compare for one slice. See `matching`. */
+/** Maximum number of bytes that templates compare for one slice. See `ComparisonMeter`. */
 const comparedMax: number = notifyMessageBytes;
 
 /** Higher than any id: a stream has no more present tuples to send. */
@@ -98,13 +97,13 @@ function sliceOf(
   const { revision } = state;
   const kind = 'tuples';
   const tuples: StoredTuple[] = [];
-  const comparedEnd = matching.bytes + comparedMax;
+  const comparedEnd = state.tuples.comparisons.bytes + comparedMax;
   let bytes = 0;
   let last = listing.after;
   let row = state.tuples.after(listing.space, last);
   for (let left = rowsMax; row !== noRow; left -= 1) {
     const isFull = tuples.length === tuplesMax || bytes >= bytesMax;
-    if (isFull || left === 0 || matching.bytes >= comparedEnd)
+    if (isFull || left === 0 || state.tuples.comparisons.bytes >= comparedEnd)
       return { kind, revision, tuples, last };
     last = state.tuples.idOf(row);
     if (isWanted(state, listing, row)) {

@@ -59,7 +59,7 @@ export function stepsRejection(
         ? stepOfWait(settlement)
         : { result: undefined, ...settlement, kind: 'step' };
     const stored = others.find(({ name }) => name === step.name);
-    const change = stored && changedStep(stored, step);
+    const change = stored && changedStep(stored, step, state.tuples.comparisons);
     if (change !== undefined) return change;
     if (isStepCheck(settlement)) continue;
     const all = withStep(others, step);

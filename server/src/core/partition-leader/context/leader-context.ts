@@ -7,6 +7,7 @@ import type { Answer, FromLeader, ToLeader } from '../../../schema/gen/coordinat
 import type { Command, HandCommand, Intent } from '../../../schema/gen/log.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
 import { Indexes } from '../search/indexes.ts';
 import { Queues } from '../search/queues/queues.ts';
 import { Search, type SearchQuery } from '../search/search.ts';
@@ -44,12 +45,14 @@ export class LeaderContext {
   readonly state: PartitionState;
   readonly ports: LeaderPorts;
   readonly limits: StateLimits;
+  /** The meter of the state's tuples. */
+  readonly comparisons: ComparisonMeter;
   readonly locks: Locks;
   readonly parked: ParkedCalls = new ParkedCalls();
   readonly amounts: PendingAmounts = new PendingAmounts();
-  readonly waitQueue: WaitQueue = new WaitQueue(this);
+  readonly waitQueue: WaitQueue;
   readonly reservations: Reservations = new Reservations(this);
-  readonly openReads: OpenReads = new OpenReads(this);
+  readonly openReads: OpenReads;
   readonly conflicts: Conflicts = new Conflicts(this);
   readonly indexes: Indexes;
   /** Finds ready tuples. */
@@ -74,7 +77,7 @@ export class LeaderContext {
   /** The intents whose outcome is in an entry in flight. */
   readonly endingIntents: WeakSet<Intent> = new WeakSet();
   /** T10: asks the home of an intent to abort it. */
-  wound: (intent: Intent) => void = () => {};
+  readonly wound: (intent: Intent) => void;
   /** Whether the entry of a definition is in flight. It can hold back tuples that are written after it. */
   isDefining = false;
   /** When the entries of `proposeLater` must be proposed. Infinity if there are none. */
@@ -90,7 +93,7 @@ export class LeaderContext {
   #lastSettle: Settle | undefined;
   #lastAge = 0;
 
-  constructor({ partition, epoch, state, ports }: LeaderOptions) {
+  constructor({ partition, epoch, state, ports }: LeaderOptions, wound: (intent: Intent) => void) {
     this.partition = partition;
     this.epoch = epoch;
     this.leadership = state.revision;
@@ -98,6 +101,10 @@ export class LeaderContext {
     this.state = state;
     this.ports = ports;
     this.limits = state.limits;
+    this.comparisons = state.tuples.comparisons;
+    this.wound = wound;
+    this.waitQueue = new WaitQueue(this);
+    this.openReads = new OpenReads(this);
     this.charges = new Charges(ports.callMemory);
     this.locks = new Locks(this);
     this.load = new LoadSample(state, () => this.ports.timestampMs());
@@ -105,7 +112,7 @@ export class LeaderContext {
     this.matcher = new TupleMatcher(state, this.indexes, 'ready');
     this.allMatcher = new TupleMatcher(state, this.indexes, 'all');
     this.queues = new Queues(this);
-    this.searches = new Searches(state.tuples.observers, this.charges);
+    this.searches = new Searches(state.tuples, this.charges);
   }
 
   /** Monotonic time of the current message, entry or tick, in ms. */

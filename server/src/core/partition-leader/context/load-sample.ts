@@ -1,5 +1,7 @@
 /** Remembers which tuples a leader has recently worked on, and which of them commit together. A split follows that. */
-import { FieldOffsets, fieldPaths, matching } from '@tuplet/proto';
+
+import type { Meter } from '@tuplet/proto';
+import { FieldOffsets, fieldPaths } from '@tuplet/proto';
 import { flatMap } from '../../../base/collections.ts';
 import type { Slot, SpaceId } from '../../../base/ids.ts';
 import { tagBytesMax } from '../../../base/limits.ts';
@@ -9,7 +11,6 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import type { Footprint } from '../../partition/store/intents.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { Draft } from '../../partition/transactions/plan.ts';
-import { work } from '../search/comparison-budget.ts';
 
 type Parts = Pick<PartitionState, 'tuples' | 'definitions'>;
 
@@ -48,22 +49,35 @@ export function sampleOf({ tuples, definitions }: Parts, row: Row, weight = 1): 
   const paths = [...fieldPaths.slice(0, 1), ...(defined?.definition.key ?? [])];
   const bytes = tuples.scanWith(row, paths, offsets);
   const [space, slot] = [tuples.rows.space(row), tuples.rows.slot(row)];
-  return sampleOfScanned(bytes, { space, slot, defined, weight });
+  return sampleOfScanned(bytes, { space, slot, defined, weight }, tuples.comparisons);
 }
 
-function sampleOfNew({ definitions }: Parts, space: SpaceId, { slot, bytes }: NewTuple): Sample {
+function sampleOfNew(
+  { definitions }: Parts,
+  space: SpaceId,
+  { slot, bytes }: NewTuple,
+  meter: Meter,
+): Sample {
   const defined = definitions.ofTuple(space, bytes);
   offsets.scan(bytes);
-  return sampleOfScanned(bytes, { space, slot, defined, weight: 1 });
+  return sampleOfScanned(bytes, { space, slot, defined, weight: 1 }, meter);
 }
 
 function sampleOfScanned(
   bytes: Uint8Array,
   { space, slot, defined, weight }: Omit<Sample, 'tag' | 'hash'>,
+  meter: Meter,
 ): Sample {
   const [start, end] = [offsets.start(0), offsets.end(0)];
   const tag = end - start > tagBytesMax ? undefined : bytes.slice(start, end);
-  return { space, slot, tag, defined, hash: defined?.keyed.hashTuple(bytes, offsets) ?? 0, weight };
+  return {
+    space,
+    slot,
+    tag,
+    defined,
+    hash: defined?.keyed.hashTuple(bytes, offsets, meter) ?? 0,
+    weight,
+  };
 }
 
 export class LoadSample {
@@ -98,7 +112,7 @@ export class LoadSample {
     this.#state.tuples.tags.countWork(row, this.#clockMs());
     if (this.#tupleCount % sampleEvery.tuple !== 0) return;
     // One entry can change thousands of tuples whose keys are in files.
-    if (matching.bytes >= work.comparedEnd && this.#state.tuples.canSpill(row)) return;
+    if (this.#state.tuples.comparisons.isSpent && this.#state.tuples.canSpill(row)) return;
     const sample = sampleOf(this.#state, row);
     if (this.samples.length < samplesMax) this.samples.push(sample);
     else this.samples[(this.#tupleCount / sampleEvery.tuple) % samplesMax] = sample;
@@ -114,7 +128,9 @@ export class LoadSample {
     const { changed, jobs } = draftsOfLastJob(drafts);
     const tuples = [
       ...flatMap(changed.slice(0, commitTuplesMax), ({ row, contents }) =>
-        row === noRow && contents ? sampleOfNew(this.#state, space, contents) : ofRow(row),
+        row === noRow && contents
+          ? sampleOfNew(this.#state, space, contents, this.#state.tuples.comparisons)
+          : ofRow(row),
       ),
       ...flatMap(readTuples.slice(0, commitTuplesMax), (id) => ofRow(store.rowOf(id))),
     ];

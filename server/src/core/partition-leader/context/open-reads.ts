@@ -3,7 +3,7 @@
  * its answer changes. So a check is valid exactly while its read is here.
  */
 
-import { FieldOffsets, hash32, matching, type Template } from '@tuplet/proto';
+import { FieldOffsets, hash32, type Template } from '@tuplet/proto';
 import type { CallUse, Charge } from '../../../base/call-memory.ts';
 import { flatMap, merge } from '../../../base/collections.ts';
 import { DeadlineHeap } from '../../../base/deadline-heap.ts';
@@ -114,8 +114,7 @@ export class OpenReads implements RowObserver {
   readonly #bySpace = new SetMap<SpaceId, OpenRead>();
   readonly #byTuple = new SetMap<TupleId, OpenRead>();
   readonly #byKey = new SetMap<number, OpenRead>();
-  // If an entry changes too much to compare it all, these reads count as changed.
-  readonly #byTemplate = new WaitingIndex<Listener>(({ read }) => this.#skipped.add(read));
+  readonly #byTemplate: WaitingIndex<Listener>;
   /** The takes with a reservation, by the ids of their transactions. */
   readonly #takes = new SetMap<number, OpenRead>();
   readonly #skipped = new Set<OpenRead>();
@@ -127,6 +126,8 @@ export class OpenReads implements RowObserver {
 
   constructor(context: LeaderContext) {
     this.#context = context;
+    // If an entry changes too much to compare it all, these reads count as changed.
+    this.#byTemplate = new WaitingIndex(({ read }) => this.#skipped.add(read), context.comparisons);
   }
 
   /** Undefined if the read is no longer valid, or belongs to another leader or space. */
@@ -386,7 +387,7 @@ export class OpenReads implements RowObserver {
     if (this.#byTemplate.count === 0) return [];
     if (tuples.rows.stubBytes(row) > 0) {
       if (!this.#byTemplate.wantsTuple(space)) return [];
-      matching.bytes += tuples.rows.size(row);
+      this.#context.comparisons.add(tuples.rows.size(row));
     }
     const bytes = tuples.bytesOf(row);
     return this.#byTemplate.all(space, bytes, offsets.scan(bytes));

@@ -4,6 +4,7 @@
  *     ['tuplet/event', name, kind, tuple, old, details]
  */
 
+import type { Meter } from '@tuplet/proto';
 import {
   compileTemplate,
   ELEMENT_TAG,
@@ -55,11 +56,11 @@ export class EventTuples {
   }
 
   /** Undefined if the encoded event does not match the reader's template. */
-  tupleOf(record: Uint8Array): NewTuple | undefined {
+  tupleOf(record: Uint8Array, meter: Meter): NewTuple | undefined {
     const template = this.#template;
     if (
       template &&
-      !tuplesIn(record).some((each) => matchTuple(template, each, offsets.scan(each)))
+      !tuplesIn(record).some((each) => matchTuple(template, each, offsets.scan(each), meter))
     )
       return undefined;
     const event = decodeEvent(record);

@@ -101,7 +101,7 @@ export class ReaderCalls {
         break;
       bytes += event.record.length;
       through = event.number;
-      const tuple = maker.tupleOf(event.record);
+      const tuple = maker.tupleOf(event.record, this.#context.comparisons);
       if (tuple !== undefined) tuples.push(tuple);
     }
     // Y8: if the slot has moved, all events are forwarded, so none overtakes another.

@@ -1,5 +1,5 @@
 /** Answers the questions of ListWaitQueues. Each answer costs a bounded amount of work per turn, and reserves nothing. */
-import { decodeValue, encodeTuple, FieldOffsets, matching, Template } from '@tuplet/proto';
+import { decodeValue, encodeTuple, FieldOffsets, Template } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
 import type { RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
 import { listedBytesMax } from '../../../base/limits.ts';
@@ -87,15 +87,20 @@ export class Inspections {
       padded: [],
     }));
     const { rows } = this.#find(space, new Template(template, tags));
-    const end = matching.bytes + 2 * searchBytes;
+    const end = this.#context.comparisons.bytes + 2 * searchBytes;
     let nearest: NearestTuple | undefined;
     for (const row of rows) {
-      if (matching.bytes >= end) break;
+      if (this.#context.comparisons.bytes >= end) break;
       if (!this.#isSmall(row)) continue;
       const tuple = this.#context.state.tuples.bytesOf(row);
       for (const pattern of alternatives) {
-        matching.bytes += tuple.length + 4 * pattern.matchers.length;
-        const difference = differenceOf(pattern, tuple, offsets.scan(tuple));
+        this.#context.comparisons.add(tuple.length + 4 * pattern.matchers.length);
+        const difference = differenceOf(
+          pattern,
+          tuple,
+          offsets.scan(tuple),
+          this.#context.comparisons,
+        );
         if (difference.distance < (nearest?.distance ?? Number.POSITIVE_INFINITY))
           nearest = { ...difference, tuple: tuple.slice() };
       }
@@ -107,7 +112,7 @@ export class Inspections {
   #find(space: SpaceId, template: Template): { rows: readonly Row[]; isAll: boolean } {
     const { state, matcher } = this.#context;
     const walk = matcher.walk({ space, template });
-    const end = matching.bytes + searchBytes;
+    const end = this.#context.comparisons.bytes + searchBytes;
     const isPresent = (row: Row): boolean => !state.tuples.rows.isExpired(row, state.timestampMs);
     const rows: Row[] = [];
     while (rows.length < tuplesMax) {
@@ -121,10 +126,10 @@ export class Inspections {
   /** Whether a worker has a match, which it may give back. */
   #hasClaimed(space: SpaceId, template: Template): boolean {
     const { tuples, jobs } = this.#context.state;
-    const end = matching.bytes + searchBytes;
+    const end = this.#context.comparisons.bytes + searchBytes;
     for (const row of jobs.claimed) {
-      matching.bytes += rowBytes;
-      if (matching.bytes >= end) break;
+      this.#context.comparisons.add(rowBytes);
+      if (this.#context.comparisons.bytes >= end) break;
       const isCandidate = tuples.rows.space(row) === space && this.#isSmall(row);
       if (isCandidate && tuples.matches(row, template)) return true;
     }

@@ -1,4 +1,6 @@
 /** Groups the templates of waiters into shared things, and compares those with templates and tuples. */
+
+import type { Meter } from '@tuplet/proto';
 import {
   allMatchers,
   type CompiledMatcher,
@@ -83,13 +85,14 @@ export function differenceOf(
   pattern: CompiledPattern,
   tuple: Uint8Array,
   offsets: FieldOffsets,
+  meter: Meter,
 ): Omit<NearestTuple, 'tuple'> {
   const { arity } = offsets;
   const fields: number[] = [];
   let distance = 0;
   for (const [field, matcher] of allMatchers(pattern).slice(0, arity).entries()) {
     const [start, end] = [offsets.start(field), offsets.end(field)];
-    if (matchValue(matcher, tuple, start, end)) continue;
+    if (matchValue(matcher, tuple, start, end, meter)) continue;
     const wanted = fixedValue(matcher);
     const text = wanted && plainText(wanted.bytes.subarray(wanted.start, wanted.end));
     fields.push(field);

@@ -1,5 +1,5 @@
 /** Walks over the waiters of a leader in slices, like a search over tuples, and sums them up by the thing that they want. */
-import { fixedValue, floatOf, matching, type Template } from '@tuplet/proto';
+import { fixedValue, floatOf, type Template } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import { listedBytesMax, listingBytesMax } from '../../../base/limits.ts';
 import { type ByteString, toByteString } from '../../../schema/fields.ts';
@@ -65,7 +65,7 @@ export class WaiterListing implements SlicedSearch {
   #pieces: readonly ByteString[] | undefined;
   #compiledBytes = 0;
   #isTruncated = false;
-  /** When the present slice ends: see `matching`. */
+  /** When the present slice ends: see `ComparisonMeter`. */
   #end = 0;
 
   constructor(
@@ -85,7 +85,7 @@ export class WaiterListing implements SlicedSearch {
   resume(bytesMax: number): boolean {
     // A new leader must first have all its waiters.
     if (this.#sources.jobs.isLoading) return false;
-    this.#end = matching.bytes + bytesMax;
+    this.#end = this.#context.comparisons.bytes + bytesMax;
     this.found = this.#steps.next().value ?? undefined;
     return this.found !== undefined;
   }
@@ -144,18 +144,18 @@ export class WaiterListing implements SlicedSearch {
     for (const waiter of transactions.all()) {
       if (waiter.need !== undefined) visit(waiter);
       for (const kept of waiter.kept ?? []) if (!kept.isGone) visit(kept);
-      matching.bytes += rowBytes / 2;
-      if (matching.bytes >= this.#end) yield;
+      this.#context.comparisons.add(rowBytes / 2);
+      if (this.#context.comparisons.bytes >= this.#end) yield;
     }
     for (const take of this.#things.size > 0 ? takes.all() : []) {
       if (take.lane !== undefined) visit(take);
-      matching.bytes += 2 * rowBytes;
-      if (matching.bytes >= this.#end) yield;
+      this.#context.comparisons.add(2 * rowBytes);
+      if (this.#context.comparisons.bytes >= this.#end) yield;
     }
   }
 
   #thingFor(waiter: Waiter, wanted: ByteString): Thing | null {
-    matching.bytes += wanted.length >> 3;
+    this.#context.comparisons.add(wanted.length >> 3);
     const known = this.#known.get(wanted);
     if (known !== undefined) return known;
     if (wanted !== '' && this.#pieces?.some((piece) => !wanted.includes(piece))) return null;
@@ -169,7 +169,7 @@ export class WaiterListing implements SlicedSearch {
     }
     const cost = compileBytes + 8 * wanted.length;
     this.#compiledBytes += cost;
-    matching.bytes += cost;
+    this.#context.comparisons.add(cost);
     const template = templateOf({ template: wanted });
     const name = thingOf(template);
     const mayAdd = isTransaction && this.#pieces === undefined;
@@ -179,7 +179,7 @@ export class WaiterListing implements SlicedSearch {
   }
 
   #add(name: ByteString, template: Template, kind: 'takes' | 'records'): Thing | null {
-    if (!mayOverlap(withoutBounds(template), this.template)) return null;
+    if (!mayOverlap(withoutBounds(template), this.template, this.#context.comparisons)) return null;
     this.#isTruncated ||= this.#room[kind] === 0;
     if (this.#room[kind] === 0) return null;
     this.#room[kind] -= 1;

@@ -6,7 +6,6 @@
  * worker can complete them.
  */
 
-import { matching } from '@tuplet/proto';
 import { callKey, type RouterId, type SpaceId, type TupleId } from '../../../base/ids.ts';
 import type { Answer, Sweep as SweepMessage } from '../../../schema/gen/coordination.ts';
 import type { Intent } from '../../../schema/gen/log.ts';
@@ -23,7 +22,7 @@ import {
 import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
-import { rowBytes, work } from '../search/comparison-budget.ts';
+import { rowBytes } from '../search/comparison-budget.ts';
 import { Search } from '../search/search.ts';
 import type { OutboxMessages } from '../tuples/outbox-delivery.ts';
 
@@ -181,8 +180,8 @@ export class Sweeps implements RowObserver {
     const { selection } = sweep.message;
     const matches: TupleId[] = [];
     for (const id of sweep.arrived) {
-      if (matching.bytes >= work.comparedEnd || !ports.hasRoom()) break;
-      matching.bytes += rowBytes;
+      if (this.#context.comparisons.isSpent || !ports.hasRoom()) break;
+      this.#context.comparisons.add(rowBytes);
       sweep.arrived.delete(id);
       const row = state.tuples.rowOf(id);
       if (sweep.done.has(id) || !isSelectable(state, row, selection)) continue;

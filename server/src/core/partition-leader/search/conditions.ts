@@ -1,4 +1,6 @@
 /** Finds what an index can use of a template: the fields with fixed values, and those with ranges. */
+
+import type { Meter } from '@tuplet/proto';
 import {
   type CompiledMatcher,
   type CompiledPattern,
@@ -96,11 +98,15 @@ export function fixedTag([first]: readonly Equality[]): Run | undefined {
 }
 
 /** The hashes that the matches have in an index. All its fields must be fixed. */
-export function hashesFor(equalities: readonly Equality[], { fields, salt }: TupleIndex): number[] {
+export function hashesFor(
+  equalities: readonly Equality[],
+  { fields, salt }: TupleIndex,
+  meter: Meter,
+): number[] {
   const hashes: number[] = [];
   const extend = (at: number): void => {
     if (at === fields.length) {
-      hashes.push(hashKeys(keys, salt));
+      hashes.push(hashKeys(keys, salt, meter));
       return;
     }
     const equality = equalities.find(({ path }) => isSamePath(path, fields[at]));
@@ -174,11 +180,11 @@ function lastWith(start: Uint8Array): Uint8Array {
 }
 
 /** False if one template fixes a value that the other rejects. */
-export function mayOverlap(one: Template, other: Template): boolean {
+export function mayOverlap(one: Template, other: Template, meter: Meter): boolean {
   const allows = ({ matchers }: CompiledPattern, fixing: CompiledPattern): boolean =>
     matchers.every((matcher, field) => {
       const value = fixedValue(fixing.matchers[field]);
-      return value === null || matchValue(matcher, value.bytes, value.start, value.end);
+      return value === null || matchValue(matcher, value.bytes, value.start, value.end, meter);
     });
   return one.alternatives.some((mine) =>
     other.alternatives.some((its) => allows(mine, its) && allows(its, mine)),

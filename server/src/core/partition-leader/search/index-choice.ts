@@ -1,5 +1,5 @@
 /** Chooses indexes for one search, and charges the work that it wastes to those that are missing. */
-import { type FieldPath, matching } from '@tuplet/proto';
+import type { FieldPath } from '@tuplet/proto';
 import { merge } from '../../../base/collections.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { TupleIndex } from '../../partition/store/tuple-index.ts';
@@ -9,7 +9,7 @@ import type { Indexes } from './indexes.ts';
 import { type IndexShape, type Scope, updateBytes } from './live-index.ts';
 import { type IndexAccount, serves } from './space-indexes.ts';
 
-/** After this much work (see `matching`), the best index so far is good enough. */
+/** After this much work (see `ComparisonMeter`), the best index so far is good enough. */
 const planningBytesMax = 256 * rowBytes;
 /** Counting this many rows of an index costs as much as comparing a byte, because it reads only sizes of leaves. */
 const countedRowsPerByte = 64;
@@ -49,14 +49,16 @@ export class IndexChoice {
     const { built } = this.#indexes.of(this.#space);
     const usable = built.filter((each) => each.live?.isComplete && serves(each, shape));
     if (usable.length <= 1) return this.#use(usable[0]);
-    const end = matching.bytes + planningBytesMax;
+    const end = this.#scope.tuples.comparisons.bytes + planningBytesMax;
     let best: { readonly account: IndexAccount; readonly rows: number } | undefined;
     for (const account of usable.sort((one, other) => other.fields.length - one.fields.length)) {
-      if (account.live === undefined || matching.bytes >= end) break;
+      if (account.live === undefined || this.#scope.tuples.comparisons.bytes >= end) break;
       const { index } = account.live;
-      const hashes = hashesFor(equalities, index);
+      const hashes = hashesFor(equalities, index, this.#scope.tuples.comparisons);
       const rows = hashes.reduce((sum, hash) => sum + index.count(hash), 0);
-      matching.bytes += hashes.length * updateBytes + Math.floor(rows / countedRowsPerByte);
+      this.#scope.tuples.comparisons.add(
+        hashes.length * updateBytes + Math.floor(rows / countedRowsPerByte),
+      );
       if (best === undefined || rows < best.rows) best = { account, rows };
     }
     return this.#use(best?.account);

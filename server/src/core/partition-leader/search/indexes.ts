@@ -1,5 +1,4 @@
 /** The indexes of a partition's leader. Its spaces share only the time for building and updating them. */
-import { matching } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { FieldMask } from '../../partition/store/field-mask.ts';
@@ -23,7 +22,7 @@ export class Indexes implements RowObserver {
   #misses: number;
   #reviewedMs: number;
   #fullMs = Number.NEGATIVE_INFINITY;
-  /** The log entry that last changed an index, and the work of its updates (see `matching`). */
+  /** The log entry that last changed an index, and the work of its updates (see `ComparisonMeter`). */
   #entry = 0;
   #upkeepBytes = 0;
 
@@ -85,9 +84,9 @@ export class Indexes implements RowObserver {
 
   /** Adds a slice of rows to the incomplete indexes. */
   build(): void {
-    const end = matching.bytes + sliceRows * updateBytes;
+    const end = this.#host.state.tuples.comparisons.bytes + sliceRows * updateBytes;
     for (const live of this.builds) {
-      if (matching.bytes >= end) return;
+      if (this.#host.state.tuples.comparisons.bytes >= end) return;
       live.build(end);
       this.builds.delete(live);
       if (!live.isComplete) this.builds.add(live);
@@ -108,10 +107,11 @@ export class Indexes implements RowObserver {
     if (own === undefined) return;
     if (this.#entry !== appliedIndex) this.#upkeepBytes = 0;
     this.#entry = appliedIndex;
-    const { bytes } = matching;
+    const { bytes } = this.#host.state.tuples.comparisons;
     own.update(row, change, bytes + limits.indexUpkeepBytesMax - this.#upkeepBytes);
-    this.#upkeepBytes += matching.bytes - bytes;
+    const upkeepBytes = this.#host.state.tuples.comparisons.bytes - bytes;
+    this.#upkeepBytes += upkeepBytes;
     // Upkeep has its own limit, and must not use up that for comparing the tuple with waiting calls.
-    matching.bytes = bytes;
+    this.#host.state.tuples.comparisons.refund(upkeepBytes);
   }
 }

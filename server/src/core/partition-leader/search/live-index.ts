@@ -1,7 +1,8 @@
 /** An index that is built in slices while its tuples change, and catches up in slices after a burst of changes. */
-import { type FieldPath, matching } from '@tuplet/proto';
+import type { FieldPath } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
+import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { CountedTag } from '../../partition/store/tag-counts.ts';
 import { type OldTuple, TupleIndex } from '../../partition/store/tuple-index.ts';
@@ -59,7 +60,7 @@ export interface IndexShape {
 
 export class LiveIndex {
   readonly index: TupleIndex;
-  /** The work of keeping it up to date since a search last used it (see `matching`). */
+  /** The work of keeping it up to date since a search last used it (see `ComparisonMeter`). */
   upkeepBytes = 0;
   readonly #scope: Scope;
   readonly #tag: CountedTag | undefined;
@@ -70,8 +71,10 @@ export class LiveIndex {
   /** No row in the index has a higher id. */
   #idMax = 0;
   #wasComplete = false;
+  readonly #comparisons: ComparisonMeter;
 
   constructor(space: SpaceId, { scope, tag, fields, sortedBy }: IndexShape) {
+    this.#comparisons = scope.tuples.comparisons;
     this.index = new TupleIndex(scope.tuples, fields, sortedBy);
     this.#scope = scope;
     this.#tag = tag;
@@ -87,22 +90,26 @@ export class LiveIndex {
     return this.#postponed.size + this.index.stale.size;
   }
 
-  /** Makes postponed updates and adds missing rows, until `matching.bytes` reaches `end`. */
+  /** Makes postponed updates and adds missing rows, until the meter reaches `end`. */
   build(end: number): void {
-    const begin = matching.bytes;
+    const begin = this.#comparisons.bytes;
     for (const row of this.index.stale.keys()) {
-      if (matching.bytes >= end) break;
+      if (this.#comparisons.bytes >= end) break;
       this.#remove(row);
     }
     for (const row of this.#postponed) {
-      if (matching.bytes >= end) break;
+      if (this.#comparisons.bytes >= end) break;
       this.#postponed.delete(row);
       this.#add(row);
     }
-    for (; this.#next !== noRow && matching.bytes < end; this.#next = this.#scope.after(this.#next))
+    for (
+      ;
+      this.#next !== noRow && this.#comparisons.bytes < end;
+      this.#next = this.#scope.after(this.#next)
+    )
       if (this.covers(this.#next)) this.#add(this.#next);
-      else matching.bytes += skippedRowBytes;
-    if (this.#wasComplete) this.upkeepBytes += matching.bytes - begin;
+      else this.#comparisons.add(skippedRowBytes);
+    if (this.#wasComplete) this.upkeepBytes += this.#comparisons.bytes - begin;
     this.#wasComplete ||= this.isComplete;
   }
 
@@ -135,12 +142,12 @@ export class LiveIndex {
   }
 
   #remove(row: Row): void {
-    matching.bytes += updateBytes;
+    this.#comparisons.add(updateBytes);
     this.index.remove(row);
   }
 
   #add(row: Row): void {
-    matching.bytes += updateBytes;
+    this.#comparisons.add(updateBytes);
     this.index.add(row);
     this.#idMax = Math.max(this.#idMax, this.#scope.tuples.rows.id(row));
   }

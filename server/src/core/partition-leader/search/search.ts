@@ -1,15 +1,16 @@
 /** A search that can continue over several turns, while its tuples change. */
 import type { FieldPath, Template } from '@tuplet/proto';
-import { FieldOffsets, MATCHES, matching } from '@tuplet/proto';
+import { FieldOffsets, MATCHES } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import { ExactSum } from '../../../base/sum.ts';
 import type { Order, PartialSum, Position, SearchPlan } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
 import { numberIn, numberInScanned } from '../../partition/store/numbers.ts';
 import { comparePositions } from '../../partition/store/order.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
-import { rowBytes, skippedRowBytes, work } from './comparison-budget.ts';
+import { rowBytes, skippedRowBytes } from './comparison-budget.ts';
 import { FirstMatches } from './first-matches.ts';
 import type { IndexChoice } from './index-choice.ts';
 import type { SlicedSearch } from './searches.ts';
@@ -81,6 +82,7 @@ export class Search implements SlicedSearch {
   #matchedBytes = 0;
   #missedBytes = 0;
   #index = '';
+  readonly #comparisons: ComparisonMeter;
 
   /**
    * `matcherNow` is for `begin`, and needs to know only the states that tuples have at that moment. `begin`
@@ -92,6 +94,7 @@ export class Search implements SlicedSearch {
     query: SearchQuery,
     matcherNow: TupleMatcher = matcher,
   ) {
+    this.#comparisons = state.tuples.comparisons;
     this.#state = state;
     this.#matcher = matcher;
     this.#matcherNow = matcherNow;
@@ -135,7 +138,9 @@ export class Search implements SlicedSearch {
     const { summed } = this.#query;
     const sum = new ExactSum();
     for (const tuple of added)
-      sum.add((summed && numberInScanned(tuple, offsets.scan(tuple), summed)) ?? 0);
+      sum.add(
+        (summed && numberInScanned(tuple, offsets.scan(tuple), summed, this.#comparisons)) ?? 0,
+      );
     for (const row of this.#rows ?? []) sum.add(this.#numberIn(row));
     const found = this.#found;
     for (let row = 0; row < found.length; row += 1)
@@ -145,15 +150,15 @@ export class Search implements SlicedSearch {
   }
 
   /**
-   * Searches for about `bytesMax` (see `matching`), or longer with an index. Returns whether the search has
+   * Searches for about `bytesMax` (see `ComparisonMeter`), or longer with an index. Returns whether the search has
    * ended. Otherwise, `resume` starts from the beginning.
    */
   begin(bytesMax: number): boolean {
     const { max, summed } = this.#query;
-    const { bytes } = matching;
+    const { bytes } = this.#comparisons;
     const walk = this.#matcherNow.walk(this.#query);
     const slices = walk.candidates?.index ? indexedSlices : 1;
-    const end = Math.min(bytes + slices * bytesMax, work.comparedEnd);
+    const end = Math.min(bytes + slices * bytesMax, this.#comparisons.end);
     const rows: Row[] = [];
     let left = this.#wanted;
     const filter = (row: Row): boolean => {
@@ -172,7 +177,7 @@ export class Search implements SlicedSearch {
     this.#looked = walk.looked;
     const all = isComplete ? this.#withClaimed(rows, end) : undefined;
     this.#rowsRead = this.#looked;
-    this.#bytes = matching.bytes - bytes;
+    this.#bytes = this.#comparisons.bytes - bytes;
     this.#index = walk.candidates?.index ?? '';
     this.#rows = all;
     this.count = all?.length ?? 0;
@@ -186,8 +191,8 @@ export class Search implements SlicedSearch {
     const { tuples, jobs } = this.#state;
     const { length } = rows;
     for (const row of jobs.claimed) {
-      if (matching.bytes >= end) return undefined;
-      matching.bytes += rowBytes;
+      if (this.#comparisons.bytes >= end) return undefined;
+      this.#comparisons.add(rowBytes);
       this.#looked += 1;
       if (tuples.rows.space(row) !== space || !this.#isWanted(row)) continue;
       const missed = tuples.missedBy(template, row, 0, end);
@@ -212,14 +217,14 @@ export class Search implements SlicedSearch {
     const max = this.#isScanning ? Number.POSITIVE_INFINITY : this.#query.max;
     this.#matchedBytes = 0;
     this.#missedBytes = 0;
-    const begin = matching.bytes;
+    const begin = this.#comparisons.bytes;
     // However many tuples change, the search must also read others.
     const end = begin + bytesMax + this.#changed.length * rowBytes;
     const wanted = this.#wanted;
     let isOver = false;
     let last = noRow;
     // Finding that no candidate is left can use up each slice.
-    for (let isExhausted = false; !isOver && (isExhausted || matching.bytes < end); ) {
+    for (let isExhausted = false; !isOver && (isExhausted || this.#comparisons.bytes < end); ) {
       const changed = this.#changed.pop();
       if (changed !== undefined) {
         // The row may be free by now, or have a tuple that the search will reach later.
@@ -240,7 +245,7 @@ export class Search implements SlicedSearch {
     }
     if (last !== noRow) this.#last = this.#state.tuples.positionOf(last, this.#readOrder);
     this.#index = candidates.index;
-    this.#bytes += matching.bytes - begin;
+    this.#bytes += this.#comparisons.bytes - begin;
     choice.charge(this.#missedBytes, this.#isScanning ? this.#matchedBytes : 0);
     this.isNearEnd ||= isOver;
     if (!isOver || this.#first === undefined) return isOver;
@@ -312,17 +317,17 @@ export class Search implements SlicedSearch {
   }
 
   #read(row: Row, isPassed: boolean, end: number): void {
-    const { bytes } = matching;
+    const { bytes } = this.#comparisons;
     this.#compare(row, isPassed, end);
-    if (this.#found[row] === 1) this.#matchedBytes += matching.bytes - bytes;
-    else this.#missedBytes += matching.bytes - bytes;
+    if (this.#found[row] === 1) this.#matchedBytes += this.#comparisons.bytes - bytes;
+    else this.#missedBytes += this.#comparisons.bytes - bytes;
   }
 
   #compare(row: Row, isPassed: boolean, end: number): void {
     const { template } = this.#query;
     const isCompared = isPassed && this.#isWanted(row);
     this.#rowsRead += 1;
-    matching.bytes += isCompared ? rowBytes : skippedRowBytes;
+    this.#comparisons.add(isCompared ? rowBytes : skippedRowBytes);
     if (!isCompared) {
       this.#mark(row, 0);
       return;
@@ -386,7 +391,7 @@ export class Search implements SlicedSearch {
   #dropExpired(): void {
     const { tuples, timestampMs } = this.#state;
     tuples.deadlines.visit(timestampMs, (row) => {
-      matching.bytes += skippedRowBytes;
+      this.#comparisons.add(skippedRowBytes);
       if (tuples.rows.isExpired(row, timestampMs)) this.#mark(row, 0);
       return true;
     });

@@ -1,8 +1,9 @@
-import { matching, type Template } from '@tuplet/proto';
+import type { Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { Charges } from '../../../base/call-memory.ts';
 import { type CallId, callKey, type RouterId, type SpaceId } from '../../../base/ids.ts';
-import type { RowObserver } from '../../partition/store/tuple-store.ts';
+import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
+import type { RowObserver, TupleStore } from '../../partition/store/tuple-store.ts';
 
 /**
  * How many searches of a partition run in turn. Every change of a tuple is reported to each of
@@ -55,8 +56,10 @@ export class Searches {
   readonly #charges: Charges;
   /** Set during a slice. So after an exception, this is the call whose search has thrown it. */
   current: SearchCaller | undefined;
+  readonly #comparisons: ComparisonMeter;
 
-  constructor(observers: Set<RowObserver>, charges: Charges) {
+  constructor({ observers, comparisons }: TupleStore, charges: Charges) {
+    this.#comparisons = comparisons;
     this.#observers = observers;
     this.#charges = charges;
   }
@@ -104,14 +107,14 @@ export class Searches {
   /** Continues the searches of each queue, until they have compared about `bytesMax`. */
   resume(bytesMax: number): void {
     for (const queue of [this.#cheap, this.#costly]) {
-      const end = matching.bytes + bytesMax;
-      for (let count = this.count; matching.bytes < end && count > 0; count -= 1) {
+      const end = this.#comparisons.bytes + bytesMax;
+      for (let count = this.count; this.#comparisons.bytes < end && count > 0; count -= 1) {
         const search = queue.next();
         if (search === undefined) break;
         const { caller, done } = present(this.#open.get(search), 'a queued search must be open');
         this.current = caller;
         this.#observers.add(search);
-        if (search.resume(end - matching.bytes)) {
+        if (search.resume(end - this.#comparisons.bytes)) {
           this.drop(search);
           done();
         } else if (this.#queueOf(search) !== queue) {

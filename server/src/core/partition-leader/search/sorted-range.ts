@@ -32,7 +32,12 @@ export class SortedRange {
     const row = tuple === undefined ? noRow : this.#tuples.rowOf(tuple);
     if (row !== noRow && !this.excludesRow(row)) return false;
     if (contents === undefined) return true;
-    const key = sortKey(this.#order, contents.bytes, offsets.scan(contents.bytes));
+    const key = sortKey(
+      this.#order,
+      contents.bytes,
+      offsets.scan(contents.bytes),
+      this.#tuples.comparisons,
+    );
     return this.#excludes({ key, id: tuple ?? Number.POSITIVE_INFINITY });
   }
 

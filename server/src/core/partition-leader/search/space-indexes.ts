@@ -4,7 +4,7 @@
  * Costs are in *scans*: the work of comparing each tuple of the space once, if all are small. Unlike a number
  * of rows, this stays valid while the space grows.
  */
-import { isSamePath, matching } from '@tuplet/proto';
+import { isSamePath } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
@@ -12,7 +12,7 @@ import type { FieldMask } from '../../partition/store/field-mask.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { OldTuple } from '../../partition/store/tuple-index.ts';
 import { totalOf } from '../../partition/store/tuple-store.ts';
-import { rowBytes, work } from './comparison-budget.ts';
+import { rowBytes } from './comparison-budget.ts';
 import { type IndexShape, LiveIndex } from './live-index.ts';
 
 /** If there is room, an index is built when searches have wasted this many scans. So one full scan is enough. */
@@ -133,7 +133,7 @@ export class SpaceIndexes {
     } else account.misses += 1;
   }
 
-  /** Records work that an index would have saved (see `matching`), and builds the index if that pays. */
+  /** Records work that an index would have saved (see `ComparisonMeter`), and builds the index if that pays. */
   charge(shape: IndexShape, bytes: number): void {
     const account = this.find(shape) ?? this.#open(shape);
     const scans = bytes / this.#scanBytes(account);
@@ -141,7 +141,12 @@ export class SpaceIndexes {
     account.worth += scans;
     if (account.live !== undefined) {
       // One turn can start many searches, for example at a new leader. They must not all scan everything.
-      account.live.build(Math.min(matching.bytes + bytes, work.comparedEnd));
+      account.live.build(
+        Math.min(
+          this.#host.state.tuples.comparisons.bytes + bytes,
+          this.#host.state.tuples.comparisons.end,
+        ),
+      );
     } else if (account.wastedScans >= account.dueScans) {
       account.dueScans = account.wastedScans + wastedScansMin;
       if (!this.#makeRoom(account)) return;
@@ -196,11 +201,11 @@ export class SpaceIndexes {
         if (wasIn) live.skip(row);
         continue;
       }
-      const begin = matching.bytes;
+      const begin = this.#host.state.tuples.comparisons.bytes;
       const hasTime = begin < end;
       if (isIn) live.insert(row, hasTime);
       else live.delete(row, hasTime, copy);
-      live.upkeepBytes += matching.bytes - begin;
+      live.upkeepBytes += this.#host.state.tuples.comparisons.bytes - begin;
       if (hasTime) continue;
       this.#shared.builds.add(live);
       if (live.backlog > backlogRows + backlogShare * scope.count(this.#space, tag))

@@ -2,7 +2,7 @@
  * Finds the tuples that may match a template, by age or in an order, and decides which index to use for that.
  * No search depends on an index: without one, it reads more tuples.
  */
-import { type CompiledPattern, isSamePath, matching, type Run, type Template } from '@tuplet/proto';
+import { type CompiledPattern, isSamePath, type Run, type Template } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import { namesTupleState, type TupleState } from '../../../schema/gen/results.ts';
@@ -98,7 +98,7 @@ export class TupleMatcher {
     const fixed = equalities.filter(hasOneValue);
     const index = choice.exact(fixed, order.field) ?? choice.narrowest(fixed, order.field);
     if (index === undefined) return undefined;
-    const [hash = 0] = hashesFor(fixed, index);
+    const [hash = 0] = hashesFor(fixed, index, this.#state.tuples.comparisons);
     const range = ranges.find(({ path }) => isSamePath(path, order.field));
     const keys = range && sortKeyRange(range);
     const rows = index.read(hash, keys, order.isDescending, after);
@@ -121,11 +121,12 @@ export class TupleMatcher {
     const rows: Row[] = [];
     for (let row = unsorted.next(); row !== noRow; row = unsorted.next())
       if (rows.push(row) > sortedRowsMax) return indexed;
-    const begin = matching.bytes;
+    const begin = this.#state.tuples.comparisons.bytes;
     const later: (Position & { readonly row: Row })[] = [];
     for (const row of rows) {
       // The key of a large tuple can take milliseconds.
-      if (matching.bytes - begin > limits.searchSliceRows * rowBytes) return indexed;
+      if (this.#state.tuples.comparisons.bytes - begin > limits.searchSliceRows * rowBytes)
+        return indexed;
       const position = tuples.positionOf(row, order);
       if (after === undefined || comparePositions(position, after, order) > 0)
         later.push({ ...position, row });
@@ -151,7 +152,7 @@ export class TupleMatcher {
       const index = this.#indexFor(space, pattern, conditions, choice);
       first = index && (first ?? index);
       if (index === undefined) break;
-      for (const hash of hashesFor(conditions.equalities, index))
+      for (const hash of hashesFor(conditions.equalities, index, this.#state.tuples.comparisons))
         chains.push({ cursor: index.seek(hash, after), hash });
     }
     if (conditions === undefined) return listed([]);
@@ -269,7 +270,7 @@ export class TupleMatcher {
     for (const range of ranges.slice(0, rangesMax)) {
       const index = choice.exact(fixed, range.path) ?? choice.narrowest(fixed, range.path);
       if (index === undefined) continue;
-      const [hash = 0] = hashesFor(fixed, index);
+      const [hash = 0] = hashesFor(fixed, index, this.#state.tuples.comparisons);
       const keys = sortKeyRange(range);
       if (index.count(hash, keys) > max) continue;
       const found = [...index.read(hash, keys)].filter((row) => rows.id(row) > rows.id(last));

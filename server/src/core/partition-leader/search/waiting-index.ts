@@ -6,7 +6,6 @@ import {
   hashOfKey,
   hashOfPattern,
   MATCHES,
-  matching,
   missedBy,
   NumberMap,
   shapeOf,
@@ -14,7 +13,8 @@ import {
 } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
-import { rowBytes, work } from './comparison-budget.ts';
+import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
+import { rowBytes } from './comparison-budget.ts';
 import { compareRanked, isEarlier } from './ranked-list.ts';
 import { RankedTree, type TreeItem, TreeNode } from './ranked-tree.ts';
 
@@ -67,8 +67,8 @@ class Bucket extends RankedTree<Waiting> {
   readonly hash: number;
   /** The bucket of another kind with the same hash. */
   sibling: Bucket | undefined;
-  /** The `work.comparedEnd` at which its calls were skipped last. */
-  skippedEnd = 0;
+  /** The piece of work in which its calls were skipped last. */
+  skippedIn = 0;
 
   constructor({ kind, query }: Waiting, buckets: NumberMap<Bucket>, hash: number) {
     super();
@@ -142,14 +142,16 @@ export class WaitingIndex<W extends Waiting> {
   /** By space, and then by the names of the fixed fields. */
   readonly #spaces = new Map<SpaceId, Map<string, Shape>>();
   /** The last piece of work in which all calls of a space were skipped. */
-  readonly #skippedEnds = new WeakMap<Map<string, Shape>, number>();
+  readonly #skippedIn = new WeakMap<Map<string, Shape>, number>();
   #count = 0;
+  readonly #comparisons: ComparisonMeter;
 
   /**
    * `skipped` is called for each call that could not be compared with a tuple, because the current
    * piece of work has compared too much. The call must search instead.
    */
-  constructor(skipped: (waiting: W) => void) {
+  constructor(skipped: (waiting: W) => void, comparisons: ComparisonMeter) {
+    this.#comparisons = comparisons;
     this.#skipped = skipped;
   }
 
@@ -251,9 +253,9 @@ export class WaitingIndex<W extends Waiting> {
   wantsTuple(space: SpaceId): boolean {
     const shapes = this.#spaces.get(space);
     if (shapes === undefined) return false;
-    if (matching.bytes < work.comparedEnd) return true;
-    if (this.#skippedEnds.get(shapes) === work.comparedEnd) return false;
-    this.#skippedEnds.set(shapes, work.comparedEnd);
+    if (!this.#comparisons.isSpent) return true;
+    if (this.#skippedIn.get(shapes) === this.#comparisons.piece) return false;
+    this.#skippedIn.set(shapes, this.#comparisons.piece);
     for (const { buckets } of shapes.values())
       for (const first of buckets.values())
         for (let bucket: Bucket | undefined = first; bucket; bucket = bucket.sibling)
@@ -265,13 +267,13 @@ export class WaitingIndex<W extends Waiting> {
   #bucketsFor(space: SpaceId, tuple: Uint8Array, offsets: FieldOffsets): readonly RankedTree<W>[] {
     const shapes = this.#spaces.get(space);
     if (shapes === undefined) return [];
-    const hashes = new FieldHashes(tuple, offsets);
+    const hashes = new FieldHashes(tuple, offsets, this.#comparisons);
     const found: Bucket[] = [];
     for (const { fields, buckets } of shapes.values()) {
       if ((fields.at(-1) ?? -1) >= offsets.arity) continue;
       for (let bucket = buckets.get(hashes.of(fields) >>> 1); bucket; bucket = bucket.sibling) {
-        matching.bytes += placeBytes;
-        if (matching.bytes < work.comparedEnd) found.push(bucket);
+        this.#comparisons.add(placeBytes);
+        if (!this.#comparisons.isSpent) found.push(bucket);
         else this.#skip(bucket);
       }
     }
@@ -283,8 +285,8 @@ export class WaitingIndex<W extends Waiting> {
    * can have a thousand tuples.
    */
   #skip(bucket: Bucket): void {
-    if (bucket.skippedEnd === work.comparedEnd) return;
-    bucket.skippedEnd = work.comparedEnd;
+    if (bucket.skippedIn === this.#comparisons.piece) return;
+    bucket.skippedIn = this.#comparisons.piece;
     for (const waiting of bucket.filter(() => true)) this.#skipped(waiting as W);
   }
 
@@ -294,11 +296,18 @@ export class WaitingIndex<W extends Waiting> {
    */
   #matches(waiting: W, tuple: Uint8Array, offsets: FieldOffsets): boolean {
     const { template } = waiting.query;
-    matching.bytes += placeBytes;
+    this.#comparisons.add(placeBytes);
     if (Math.abs(template.compared) === looks) return template.compared > 0;
-    if (matching.bytes < work.comparedEnd) {
-      matching.bytes += rowBytes;
-      const missed = missedBy(template, tuple, offsets, 0, work.comparedEnd);
+    if (!this.#comparisons.isSpent) {
+      this.#comparisons.add(rowBytes);
+      const missed = missedBy(
+        template,
+        tuple,
+        offsets,
+        this.#comparisons,
+        0,
+        this.#comparisons.end,
+      );
       const isMatch = missed === MATCHES;
       if (isMatch || missed === template.alternatives.length) {
         template.compared = isMatch ? looks : -looks;

@@ -1,9 +1,9 @@
 /** Compares tuples with a template one by one, as long as the present piece of work allows. */
-import { MATCHES, matching, type Template } from '@tuplet/proto';
+import { MATCHES, type Template } from '@tuplet/proto';
 import type { SetMap } from '../../../base/set-map.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { TupleStore } from '../../partition/store/tuple-store.ts';
-import { rowBytes, work } from './comparison-budget.ts';
+import { rowBytes } from './comparison-budget.ts';
 import type { IndexChoice } from './index-choice.ts';
 
 /** Decides whether a row is compared at all. Must be faster than comparing. */
@@ -68,17 +68,17 @@ export class Walk {
 
   /**
    * Returns the next match that passes the filter. Returns `noRow` if there is none, and also, with
-   * `isOver` still false, when `matching.bytes` has reached `end`. Default: when the current piece of
+   * `isOver` still false, when the meter has reached `end`. Default: when the current piece of
    * work has compared too much.
    */
-  next(filter?: RowFilter, end: number = work.comparedEnd): Row {
-    const begin = matching.bytes;
+  next(filter?: RowFilter, end: number = this.#tuples.comparisons.end): Row {
+    const begin = this.#tuples.comparisons.bytes;
     let missedBytes = 0;
     let match = noRow;
     while (
       match === noRow &&
       this.candidates !== undefined &&
-      (this.#template === undefined || matching.bytes < end)
+      (this.#template === undefined || this.#tuples.comparisons.bytes < end)
     ) {
       const row = this.candidates.next();
       if (row === noRow) {
@@ -86,10 +86,10 @@ export class Walk {
         break;
       }
       this.looked += 1;
-      if (this.#template !== undefined) matching.bytes += rowBytes;
+      if (this.#template !== undefined) this.#tuples.comparisons.add(rowBytes);
       const isCompared = filter?.(row) !== false;
       if (isCompared && this.matches(row, end)) match = row;
-      else missedBytes = matching.bytes - begin;
+      else missedBytes = this.#tuples.comparisons.bytes - begin;
       if (isCompared && this.isCut) break;
     }
     this.#choice?.charge(missedBytes);
@@ -97,7 +97,7 @@ export class Walk {
   }
 
   /** Compares any row. Sets `isCut` if that takes longer than until `end`. */
-  matches(row: Row, end: number = work.comparedEnd): boolean {
+  matches(row: Row, end: number = this.#tuples.comparisons.end): boolean {
     if (this.#template === undefined) return true;
     const missed = this.#tuples.missedBy(this.#template, row, 0, end);
     this.isCut = missed !== MATCHES && missed < this.#template.alternatives.length;

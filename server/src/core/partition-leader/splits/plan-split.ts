@@ -4,7 +4,6 @@ import {
   encodeValue,
   eventTag,
   identityOfValue,
-  matching,
   prefixWidths,
   scheduleTag,
   type Value,
@@ -26,7 +25,7 @@ import { chooseCut, weightOf } from './cut-choice.ts';
 
 /** Fewer samples say nothing about the keys. */
 const samplesMin = 8;
-/** Large keys get fewer samples, so that reading them costs about this many bytes (see `matching`). */
+/** Large keys get fewer samples, so that reading them costs about this many bytes (see `ComparisonMeter`). */
 const sampledBytesMax = 16 * 1_024 * 1_024;
 /** The fractions of its multiples are spread evenly, however few there are (Knuth 6.4, theorem S). */
 const goldenRatio = 1.618_033_988_75;
@@ -224,9 +223,9 @@ function sampleBytes(state: PartitionState): readonly Sample[] {
     bytes = 0;
   }
   const samples: Sample[] = [];
-  const end = matching.bytes + sampledBytesMax;
+  const end = state.tuples.comparisons.bytes + sampledBytesMax;
   for (const { row, weight } of chosen.sort((one, other) => one.rank - other.rank))
-    if (samples.length < samplesMin || matching.bytes < end)
+    if (samples.length < samplesMin || state.tuples.comparisons.bytes < end)
       samples.push(sampleOf(state, row, weight));
   return samples;
 }

@@ -1,6 +1,6 @@
 /** A key can be as large as its tuple, so work on many keys must pause or stop by their size. */
 
-import { type FieldPath, fieldPaths, matching } from '@tuplet/proto';
+import { type FieldPath, fieldPaths } from '@tuplet/proto';
 import test from 'ava';
 import { present } from '../../../base/assert.ts';
 import { addressOf } from '../../../base/file-address.ts';
@@ -12,6 +12,7 @@ import { SnapshotCut } from '../../partition/snapshot/snapshot.ts';
 import { SnapshotLoader } from '../../partition/snapshot/snapshot-load.ts';
 import { divide } from '../../partition/splits/division.ts';
 import { noFiles } from '../../partition/store/file-references.ts';
+import { comparedBytes } from '../../partition/store/test/testing-meter.ts';
 import { committing, deletion, incrementing } from '../../partition/test/testing-changes.ts';
 import {
   any,
@@ -53,9 +54,9 @@ function withLargeKeys(...more: readonly number[]): {
 
 /** How many keys a function encodes. */
 function countKeys(run: () => void, size = keyBytes): number {
-  const before = matching.bytes;
+  const before = comparedBytes();
   run();
-  return Math.round((matching.bytes - before) / size);
+  return Math.round((comparedBytes() - before) / size);
 }
 
 test('a new queue reads the running jobs in slices, and admits no job until it knows all [7.8]', (t) => {

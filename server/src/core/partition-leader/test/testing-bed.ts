@@ -61,7 +61,6 @@ import { numbered, type TestChange } from '../../partition/test/testing-changes.
 import type { Growth } from '../context/growth.ts';
 import type { LeaderPorts, MapInfo, Settle } from '../context/ports.ts';
 import { Leader } from '../leader.ts';
-import { beginWork } from '../search/comparison-budget.ts';
 
 export const testSpace: SpaceId = 1 as SpaceId;
 export const testSlot: Slot = 7 as Slot;
@@ -232,7 +231,7 @@ export class TestingPartition {
   }
 
   #apply(index: LogIndex, entry: Entry): ReturnType<PartitionState['apply']> {
-    beginWork(this.state.limits);
+    this.state.tuples.comparisons.beginWork(this.state.limits.comparedBytesMax);
     const outcome = this.state.apply(index, entry);
     this.onApplied?.(entry.command);
     return outcome;

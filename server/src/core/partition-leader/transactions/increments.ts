@@ -1,5 +1,6 @@
 /** Keeps the increments of a commit from passing the waiters of their records (protocol Q3, Q6). */
 
+import type { Meter } from '@tuplet/proto';
 import { decodeValue, type Template } from '@tuplet/proto';
 import { flatMap, merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
@@ -62,7 +63,7 @@ export class Increments {
       earlier.set(target, [...(request.earlier ?? []), incrementOf(target, action)]);
       if (action.willWait) {
         if (!waiters.isPromised(visitor, row, request)) continue;
-        const before = incrementsBefore(action, changes.slice(0, at));
+        const before = incrementsBefore(action, changes.slice(0, at), this.#context.comparisons);
         return merge(mustWait(this.#context, space, action, before), { position });
       }
       // As with `TryAcquire` of a fair semaphore.
@@ -110,7 +111,11 @@ interface Planned extends EarlierIncrement {
 }
 
 /** The increments among these changes that could choose the same record as another one. */
-function incrementsBefore(later: IncrementAction, changes: readonly PartChange[]): Planned[] {
+function incrementsBefore(
+  later: IncrementAction,
+  changes: readonly PartChange[],
+  meter: Meter,
+): Planned[] {
   const fields = flatMap(changes, ({ action }) =>
     action.kind === 'increment' ? action.field : [],
   );
@@ -119,7 +124,7 @@ function incrementsBefore(later: IncrementAction, changes: readonly PartChange[]
     withoutAmounts(template, field, changed);
   const wanted = recordsOf(later);
   return flatMap(changes, ({ action, target, position }) =>
-    action.kind === 'increment' && target && mayOverlap(recordsOf(action), wanted)
+    action.kind === 'increment' && target && mayOverlap(recordsOf(action), wanted, meter)
       ? merge(incrementOf(target, action), { position })
       : [],
   );
@@ -147,10 +152,14 @@ export function rejectionWithoutMatch(
 ): StoredRejection {
   if (!action.willWait) return rejected('no-match');
   const { tuples } = context.state;
-  const earlier = incrementsBefore(action, before);
+  const earlier = incrementsBefore(action, before, context.comparisons);
   const wouldServe = ({ row }: { readonly row: Row }): boolean =>
     row !== noRow &&
-    matches(action.template, afterEarlier(earlier, tuples.idOf(row), tuples.bytesOf(row)));
+    matches(
+      action.template,
+      afterEarlier(earlier, tuples.idOf(row), tuples.bytesOf(row), context.comparisons),
+      context.comparisons,
+    );
   // If other changes of the transaction break the condition, no wait can help.
   return drafts.some(wouldServe) ? rejected('no-match') : mustWait(context, space, action, earlier);
 }

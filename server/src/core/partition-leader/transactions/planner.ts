@@ -1,6 +1,6 @@
 /** Chooses the tuples for the changes of a transaction, and plans them on the applied state. */
 
-import { fieldPaths, keyOf, manyMax, matching, type Template } from '@tuplet/proto';
+import { fieldPaths, keyOf, manyMax, type Template } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import { flatMap, merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
@@ -119,8 +119,8 @@ class Planner {
     const readSets = () => flatMap(reads, (id) => openReads.get(space, id)?.set ?? []);
     const plan = isContinued ? before.plan : new Plan(state, space, isForRead, readSets, follows);
     const changes: PartChange[] = [];
-    matching.bytes += requested.length * lookupBytes;
-    this.#comparedEnd = matching.bytes + limits.entryWorkMax;
+    this.#context.comparisons.add(requested.length * lookupBytes);
+    this.#comparedEnd = this.#context.comparisons.bytes + limits.entryWorkMax;
     for (const each of requested) {
       const { action } = each;
       const invalid = 'template' in action && this.#checkGuard(action);
@@ -131,7 +131,7 @@ class Planner {
       if (change === 'searches') return change;
       if (change !== each && change !== undefined)
         work += partWork(state, { space, changes: [change] });
-      if (work > limits.entryWorkMax || matching.bytes > this.#comparedEnd)
+      if (work > limits.entryWorkMax || this.#context.comparisons.bytes > this.#comparedEnd)
         return {
           kind: 'veto',
           rejection: rejected(
@@ -223,7 +223,7 @@ class Planner {
     const candidates = this.#candidates.get(template) ?? this.#search(plan, template, 1);
     if (candidates === undefined) return 'searches';
     const rows = candidates.tuples.map((id) => tuples.rowOf(id));
-    matching.bytes += rows.length * rowBytes;
+    this.#context.comparisons.add(rows.length * rowBytes);
     const isMatch = (row: Row): boolean =>
       row !== noRow &&
       !tuples.rows.isExpired(row, this.#context.state.timestampMs) &&
@@ -243,7 +243,7 @@ class Planner {
       return this.#search(plan, template, manyMax)
         ? this.#withTarget(plan, change, action)
         : 'searches';
-    matching.bytes += plan.drafts.length * rowBytes;
+    this.#context.comparisons.add(plan.drafts.length * rowBytes);
     const own = plan.drafts.find((draft) => draft.contents && plan.matches(draft, template));
     if (own !== undefined)
       return own.tuple

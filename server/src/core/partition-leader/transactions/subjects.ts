@@ -3,6 +3,7 @@ import { FieldOffsets, hash32, keyOf, keyOfStored, type Template } from '@tuplet
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Defined } from '../../partition/grid/definitions.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
 import { tagKeys } from '../search/conditions.ts';
 
 /** It has only hashes: a collision just plans a change without need. */
@@ -40,14 +41,18 @@ export function union(one: Subject, other: Subject): Subject {
 export class Subjects {
   readonly #definitions: PartitionState['definitions'];
   readonly #space: SpaceId;
+  readonly #comparisons: ComparisonMeter;
 
-  constructor({ definitions }: PartitionState, space: SpaceId) {
+  constructor({ definitions, tuples }: PartitionState, space: SpaceId) {
+    this.#comparisons = tuples.comparisons;
     this.#definitions = definitions;
     this.#space = space;
   }
 
   ofTuple(tuple: Uint8Array): Subject {
-    return this.#of(tagKeyOf(tuple), ({ keyed }) => [keyed.hashTuple(tuple, offsets.scan(tuple))]);
+    return this.#of(tagKeyOf(tuple), ({ keyed }) => [
+      keyed.hashTuple(tuple, offsets.scan(tuple), this.#comparisons),
+    ]);
   }
 
   /** Each is the canonical tuple `[tag, key]`, and all have the same tag. */

@@ -714,7 +714,7 @@ export class TransactionReads {
     const bytes = bytesOf(seen);
     return {
       id: this.#idOf(seen),
-      key: order ? sortKey(order, bytes, offsets.scan(bytes)) : noKey,
+      key: order ? sortKey(order, bytes, offsets.scan(bytes), this.#context.comparisons) : noKey,
     };
   }
 
@@ -745,7 +745,7 @@ export class TransactionReads {
 
   #describe(seen: Seen): StoredTuple {
     const { state, load } = this.#context;
-    countAnswerRow();
+    countAnswerRow(this.#context.comparisons);
     if (typeof seen === 'number') {
       load.count(seen);
       return described(state, seen);

@@ -116,7 +116,10 @@ class IntentMatcher {
 
   /** The id of the oldest one that it adds, changes or locks. 0 if any tuple can come after one of them. */
   firstOf({ effects, readTuples, templates }: Intent): number | undefined {
-    if (templates.some((locked) => mayOverlap(locked, this.#templates[0]))) return 0;
+    if (
+      templates.some((locked) => mayOverlap(locked, this.#templates[0], this.#context.comparisons))
+    )
+      return 0;
     const changed = new Set(effects.map(({ tuple }) => tuple));
     let first: number | undefined;
     const visit = (effect: Effect): void => {

@@ -44,5 +44,8 @@ export function isMisfit(
 ): boolean {
   const job = state.jobs.get(state.tuples.rowOf(id));
   const input = job && claim && (job.ending === undefined || claim.canEnd) && inputOf(job);
-  return input instanceof Uint8Array && !matchTuple(template, input, offsets.scan(input));
+  return (
+    input instanceof Uint8Array &&
+    !matchTuple(template, input, offsets.scan(input), state.tuples.comparisons)
+  );
 }

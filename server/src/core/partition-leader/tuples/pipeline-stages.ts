@@ -102,7 +102,7 @@ export class LaterStages {
       if (usedBytes <= limits.workReserveBytes / 2) return undefined;
     }
     const matches = (stub: Uint8Array): boolean =>
-      matchStub(template, stub, this.#offsets.scan(stub)) !== false;
+      matchStub(template, stub, this.#offsets.scan(stub), this.#context.comparisons) !== false;
     const stages = [...pipelines.stages.values()];
     if (!stages.some(({ job, results }) => matches(job) && results.some(matches))) return undefined;
     const results = this.#finder.newest(query, pipelines.counter);

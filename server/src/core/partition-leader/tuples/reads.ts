@@ -1,4 +1,4 @@
-import { FieldOffsets, hash32, matching, type Run, type Template } from '@tuplet/proto';
+import { FieldOffsets, hash32, type Run, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { merge } from '../../../base/collections.ts';
 import {
@@ -28,7 +28,7 @@ import {
 } from '../context/admission.ts';
 import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { countAnswerRow, lookupBytes, rowBytes, work } from '../search/comparison-budget.ts';
+import { countAnswerRow, lookupBytes, rowBytes } from '../search/comparison-budget.ts';
 import { everything } from '../search/conditions.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import type { SearchCaller } from '../search/searches.ts';
@@ -109,7 +109,7 @@ export class Reads implements RowObserver {
     this.#waiting = new WaitingIndex((read) => {
       this.#awake.add(read);
       if (read.wantsAnyMatch) this.#skipped.add(read);
-    });
+    }, this.#context.comparisons);
     this.#skipped = new SkippedTuples(context, (read, match) => {
       read.fallback ??= match;
       if (match !== undefined || read.isWaitEnded) this.#awake.add(read);
@@ -315,7 +315,7 @@ export class Reads implements RowObserver {
     if (!this.#states.has(this.#context.state.tuples.rows.state(row))) return;
     this.#compare(row);
     // The index reports a skipped read only once for each entry, so any later tuple may have skipped it too.
-    if (matching.bytes >= work.comparedEnd) this.#skipped.keep(row);
+    if (this.#context.comparisons.isSpent) this.#skipped.keep(row);
   }
 
   #compare(row: Row): void {
@@ -324,7 +324,7 @@ export class Reads implements RowObserver {
     // Read a spilled tuple only if a read may want it: one entry can change very many tuples.
     if (rows.stubBytes(row) > 0) {
       if (!this.#waiting.wantsTuple(rows.space(row))) return;
-      matching.bytes += rows.size(row);
+      this.#context.comparisons.add(rows.size(row));
     }
     const bytes = state.tuples.bytesOf(row);
     let stored: StoredTuple | undefined;
@@ -350,9 +350,14 @@ export class Reads implements RowObserver {
   settle(): void {
     let left = this.#context.limits.searchSliceRows;
     const endBytes = this.#answeredBytes + this.#context.limits.batchWorkMax;
-    const comparedEnd = matching.bytes + this.#context.limits.comparedBytesMax;
+    const comparedEnd = this.#context.comparisons.bytes + this.#context.limits.comparedBytesMax;
     for (const waiting of this.#awake) {
-      if (left === 0 || this.#answeredBytes >= endBytes || matching.bytes >= comparedEnd) break;
+      if (
+        left === 0 ||
+        this.#answeredBytes >= endBytes ||
+        this.#context.comparisons.bytes >= comparedEnd
+      )
+        break;
       left -= 1;
       this.#wake(waiting);
     }
@@ -494,7 +499,7 @@ export class Reads implements RowObserver {
     const { state } = this.#context;
     const { rows } = state.tuples;
     this.#context.load.count(row);
-    countAnswerRow();
+    countAnswerRow(this.#context.comparisons);
     // A copy from a file can be the placeholder for a damaged one.
     if (rows.size(row) < sharedBytesMin || rows.stubBytes(row) > 0) return described(state, row);
     if (this.#copiedAt !== state.appliedIndex) this.forgetCopies();
@@ -526,13 +531,13 @@ export interface KeyedRow {
 
 /** Finds the keys of a get, or returns why they are invalid or too much work. */
 export function lookUp(
-  { state, limits }: LeaderContext,
+  { state, limits, comparisons }: LeaderContext,
   { space, keys }: Get,
 ): KeyedRow[] | StoredRejection {
   const found: KeyedRow[] = [];
   let total = 0;
   for (const each of keys) {
-    matching.bytes += lookupBytes + each.length;
+    comparisons.add(lookupBytes + each.length);
     total += keyWork(state, space, each);
     if (total > limits.entryWorkMax) return rejected('too-much-work', total, limits.entryWorkMax);
     const key = encodeKey(state, space, each);

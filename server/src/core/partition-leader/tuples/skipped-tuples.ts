@@ -1,5 +1,5 @@
 /** Keeps copies of new tuples that were not compared with waiting reads, so that no read misses one that is gone. */
-import { FieldOffsets, MATCHES, matching, missedBy } from '@tuplet/proto';
+import { FieldOffsets, MATCHES, missedBy } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
@@ -140,19 +140,23 @@ export class SkippedTuples<Read extends Wanting> {
     return true;
   }
 
-  /** Compares until `matching.bytes` reaches `end`, but at least once. */
+  /** Compares until the meter reaches `end`, but at least once. */
   resume(end: number): void {
     const turnBytes = this.#context.limits.searchSliceRows * rowBytes;
     for (const read of this.#comparing) {
       const cursor = present(this.#cursors.get(read), 'a read that is compared must have a cursor');
-      const match = this.#advance(read, cursor, Math.min(end, matching.bytes + turnBytes));
+      const match = this.#advance(
+        read,
+        cursor,
+        Math.min(end, this.#context.comparisons.bytes + turnBytes),
+      );
       this.#comparing.delete(read);
       if (match === undefined && cursor.at !== cursor.end) this.#comparing.add(read);
       else {
         if (match !== undefined || !cursor.isSkipped) this.remove(read);
         this.#compared(read, match);
       }
-      if (matching.bytes >= end) return;
+      if (this.#context.comparisons.bytes >= end) return;
     }
   }
 
@@ -171,21 +175,28 @@ export class SkippedTuples<Read extends Wanting> {
     const { space, template } = read.query;
     cursor.at.cursors -= 1;
     let match: StoredTuple | undefined;
-    matching.bytes += rowBytes;
+    this.#context.comparisons.add(rowBytes);
     while (match === undefined && cursor.at !== cursor.end) {
       const copy = present(cursor.at.next, 'a cursor must not pass its end');
       const { bytes, state, failures = 0 } = copy.tuple;
       const isCompared = !this.#isUnchanged(copy) && accepts(read, state, failures);
-      matching.bytes += isCompared ? rowBytes : passedCopyBytes;
+      this.#context.comparisons.add(isCompared ? rowBytes : passedCopyBytes);
       cursor.missed = isCompared
-        ? missedBy(template, bytes, offsets.scan(bytes), cursor.missed, end)
+        ? missedBy(
+            template,
+            bytes,
+            offsets.scan(bytes),
+            this.#context.comparisons,
+            cursor.missed,
+            end,
+          )
         : template.alternatives.length;
       if (cursor.missed === MATCHES) match = copy.tuple;
       else if (cursor.missed === template.alternatives.length) {
         cursor.at = copy.after;
         cursor.missed = 0;
       }
-      if (matching.bytes >= end) break;
+      if (this.#context.comparisons.bytes >= end) break;
     }
     cursor.at.cursors += 1;
     this.#trim(space, cursor.backlog);

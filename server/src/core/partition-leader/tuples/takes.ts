@@ -10,7 +10,7 @@
  * at once. Any other one gets an offer, which reserves them until its router has accepted or declined it.
  */
 
-import { FieldOffsets, limits, matching, matchTuple } from '@tuplet/proto';
+import { FieldOffsets, limits, matchTuple } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import type {
   CallId,
@@ -243,7 +243,7 @@ export class Takes implements Service<WaitingTake> {
     if (!this.#isVisible(tuple) || this.#context.locks.isLocked(tuple)) return false;
     // The tuple may have been replaced since the offer expired.
     const bytes = this.#context.state.tuples.bytesOf(this.#context.state.tuples.rowOf(tuple));
-    return matchTuple(template, bytes, this.#offsets.scan(bytes));
+    return matchTuple(template, bytes, this.#offsets.scan(bytes), this.#context.comparisons);
   }
 
   /** W5: the take prefers the offer of another partition. */
@@ -612,7 +612,7 @@ export class Takes implements Service<WaitingTake> {
 
   #wake(waiter: WaitingTake): void {
     // A search costs something even if it finds no tuple to compare.
-    matching.bytes += rowBytes;
+    this.#context.comparisons.add(rowBytes);
     if (waiter.state === 'waiting') this.#match(waiter);
   }
 

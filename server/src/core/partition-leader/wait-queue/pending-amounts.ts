@@ -1,4 +1,5 @@
-import { encodeValue, matching, type Value } from '@tuplet/proto';
+import type { Meter } from '@tuplet/proto';
+import { encodeValue, type Value } from '@tuplet/proto';
 import type { TupleId } from '../../../base/ids.ts';
 import { incremented } from '../../partition/grid/increment.ts';
 
@@ -35,17 +36,18 @@ export class PendingAmounts {
   }
 
   /** A record as it will be after them. */
-  after(tuple: TupleId, bytes: Uint8Array): Uint8Array {
+  after(tuple: TupleId, bytes: Uint8Array, meter: Meter): Uint8Array {
     let next = bytes;
-    for (const [field, sum] of this.#byTuple.get(tuple)?.sums ?? []) next = plus(next, field, sum);
+    for (const [field, sum] of this.#byTuple.get(tuple)?.sums ?? [])
+      next = plus(next, field, sum, meter);
     return next;
   }
 }
 
 /** A record after an increment. Unchanged if that would fail. */
-export function plus(bytes: Uint8Array, field: number, delta: Value): Uint8Array {
+export function plus(bytes: Uint8Array, field: number, delta: Value, meter: Meter): Uint8Array {
   if (delta === 0) return bytes;
-  matching.bytes += bytes.length;
+  meter.add(bytes.length);
   const sum = incremented(bytes, field, encodeValue(delta));
   return 'bytes' in sum ? sum.bytes : bytes;
 }

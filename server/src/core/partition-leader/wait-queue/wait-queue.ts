@@ -3,12 +3,13 @@
  * their `Service`. After `serve`, no waiter has a free match, so a new tuple is only compared with the waiters, and a
  * new waiter only with the tuples.
  */
-import { FieldOffsets, matching } from '@tuplet/proto';
+import { FieldOffsets } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
-import { rowBytes, work } from '../search/comparison-budget.ts';
+import { rowBytes } from '../search/comparison-budget.ts';
 import type { Queue } from '../search/queues/queue.ts';
 import type { Queues } from '../search/queues/queues.ts';
 import { compareRanked } from '../search/ranked-list.ts';
@@ -27,6 +28,7 @@ const pruneEvery = 4_096;
 /** What the wait queue needs of its leader. */
 interface QueueContext {
   readonly state: PartitionState;
+  readonly comparisons: ComparisonMeter;
   readonly queues: Queues;
   readonly locks: Locks;
   readonly amounts: PendingAmounts;
@@ -52,7 +54,7 @@ const laterOffsets = new FieldOffsets();
 export class WaitQueue {
   readonly #context: QueueContext;
   readonly #lanes = new Map<string, Lane>();
-  readonly #index = new WaitingIndex<Lane>((lane) => this.recheck(lane));
+  readonly #index: WaitingIndex<Lane>;
   /** The lanes that must search, because they may have missed a match. */
   readonly #due = new SetMap<SpaceId, Lane>();
   readonly #byQueue = new SetMap<Queue, Lane>();
@@ -64,6 +66,7 @@ export class WaitQueue {
 
   constructor(context: QueueContext) {
     this.#context = context;
+    this.#index = new WaitingIndex((lane) => this.recheck(lane), context.comparisons);
   }
 
   /** Number of waiters. */
@@ -190,16 +193,16 @@ export class WaitQueue {
 
   /** Lets lanes search, until they have compared about `bytesMax`. Spaces take turns. */
   resume(bytesMax: number): void {
-    const end = matching.bytes + bytesMax;
+    const end = this.#context.comparisons.bytes + bytesMax;
     for (const space of this.#due.keys())
       for (const lane of this.#due.get(space)) {
         // A search costs something even if it finds no tuple to compare.
-        matching.bytes += rowBytes;
+        this.#context.comparisons.add(rowBytes);
         this.#due.delete(space, lane);
         const { head } = lane;
         head.service.search(head);
         if (head.lane === undefined) this.recheck(lane);
-        if (matching.bytes < end) continue;
+        if (this.#context.comparisons.bytes < end) continue;
         this.#due.moveToEnd(space);
         return;
       }
@@ -296,8 +299,8 @@ export class WaitQueue {
     for (const lane of lanes)
       for (let last: Waiter | undefined; queue.hasNext && lane.first && lane.head !== last; ) {
         last = lane.head;
-        matching.bytes += rowBytes;
-        if (matching.bytes < work.comparedEnd) last.service.search(last);
+        this.#context.comparisons.add(rowBytes);
+        if (!this.#context.comparisons.isSpent) last.service.search(last);
         else this.recheck(lane);
       }
   }
@@ -314,7 +317,7 @@ export class WaitQueue {
     blocked: Demand = 0n,
   ): Lane | undefined {
     const { state, amounts } = this.#context;
-    const later = amounts.after(state.tuples.idOf(row), bytes);
+    const later = amounts.after(state.tuples.idOf(row), bytes, this.#context.comparisons);
     const lacks = ({ demand, threshold }: Lane): boolean => {
       if (blocked !== 0n && (demand & blocked) !== 0n) return true;
       if (threshold === undefined) return false;
@@ -335,7 +338,7 @@ export class WaitQueue {
       return undefined;
     // One entry can free the next job of every key, so large ones must fit into the limit for comparisons.
     if (tuples.canSpill(row) && !this.#index.wantsTuple(tuples.rows.space(row))) return undefined;
-    if (tuples.rows.stubBytes(row) > 0) matching.bytes += tuples.rows.size(row);
+    if (tuples.rows.stubBytes(row) > 0) this.#context.comparisons.add(tuples.rows.size(row));
     return tuples.bytesOf(row);
   }
 

@@ -1,5 +1,5 @@
 /** Enters the jobs that the log says wait for tuples here, and tells their partitions when to wake them (protocol A1, A2). */
-import { Fifo, type Layout, manyMax, matching } from '@tuplet/proto';
+import { Fifo, type Layout, manyMax } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { groupBy } from '../../../base/group-by.ts';
 import type { PartitionId, SpaceId, TupleId } from '../../../base/ids.ts';
@@ -68,8 +68,11 @@ export class JobWaiters implements Waker {
   /** Follows the log, for about this much comparing. */
   resume(bytesMax: number): void {
     const { waits } = this.#context.state;
-    for (const end = matching.bytes + bytesMax; this.hasSlices && matching.bytes < end; ) {
-      matching.bytes += lookupBytes;
+    for (
+      const end = this.#context.comparisons.bytes + bytesMax;
+      this.hasSlices && this.#context.comparisons.bytes < end;
+    ) {
+      this.#context.comparisons.add(lookupBytes);
       const [job, space] = this.#changed.shift() ?? [];
       const wait = job === undefined ? this.#inherited.pop() : waits.ofJob(job);
       if (wait !== undefined && waits.get(wait.job) === wait) this.#enter(wait, job === undefined);

@@ -1,8 +1,9 @@
 /** What a need means for the templates and the records of a partition. */
+
+import type { Meter } from '@tuplet/proto';
 import {
   type CompiledMatcher,
   FieldOffsets,
-  matching,
   matchTuple,
   numberOf,
   Template,
@@ -57,10 +58,11 @@ export function afterEarlier(
   earlier: readonly EarlierIncrement[] | undefined,
   tuple: TupleId,
   bytes: Uint8Array,
+  meter: Meter,
 ): Uint8Array {
   let next = bytes;
   for (const each of earlier ?? [])
-    if (each.tuple === tuple) next = plus(next, each.field, each.delta);
+    if (each.tuple === tuple) next = plus(next, each.field, each.delta, meter);
   return next;
 }
 
@@ -76,9 +78,9 @@ export function namesStrictTag(
     .some((tag) => definitions.ofKey(space, tag)?.definition.forbidsOvertaking);
 }
 
-export function matches(template: Template, bytes: Uint8Array): boolean {
-  matching.bytes += rowBytes;
-  return matchTuple(template, bytes, offsets.scan(bytes));
+export function matches(template: Template, bytes: Uint8Array, meter: Meter): boolean {
+  meter.add(rowBytes);
+  return matchTuple(template, bytes, offsets.scan(bytes), meter);
 }
 
 /** An int or a float, as a double. That is exact enough to choose whom to wake. */

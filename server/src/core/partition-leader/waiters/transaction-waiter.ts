@@ -6,7 +6,8 @@
  *       │  └────────┘  ▼        an earlier waiter or a change has taken its tuples, or its workers are stalled
  *       └────────── absent      its reservation has lapsed, until its transaction runs here again
  */
-import { matching, type Template } from '@tuplet/proto';
+
+import type { Meter, Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
@@ -46,6 +47,9 @@ export interface Waker {
   stop(waiter: TransactionWaiter): void;
 }
 
+/** Waiters share the meter of their service, because a million can wait. */
+type MeteredService = Service & { readonly meter: Meter };
+
 export interface WaiterOptions extends Ranked {
   readonly space: SpaceId;
   /** See `ownerOf`. */
@@ -83,7 +87,7 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   readonly group: number | undefined;
   readonly runMs: number;
   readonly waker: Waker;
-  readonly service: Service;
+  readonly service: MeteredService;
   /** When it has entered this queue, in monotonic ms. */
   readonly enteredMs: number;
   /** When its wait began, for listings. A run that ends in the same wait does not reset it. */
@@ -116,7 +120,7 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   unwatch: (() => void) | undefined = undefined;
   #compiled: Compiled | undefined = undefined;
 
-  constructor(options: WaiterOptions, service: Service, nowMs: number) {
+  constructor(options: WaiterOptions, service: MeteredService, nowMs: number) {
     this.space = options.space;
     this.owner = options.owner;
     this.job = options.job;
@@ -165,7 +169,12 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   }
 
   accepts(tuple: TupleId, bytes: Uint8Array): boolean {
-    return matches(this.template, afterEarlier(this.need?.amount?.earlier, tuple, bytes));
+    const { meter } = this.service;
+    return matches(
+      this.template,
+      afterEarlier(this.need?.amount?.earlier, tuple, bytes, meter),
+      meter,
+    );
   }
 
   /** Frees its compiled template. A million jobs can wait, and most are never compared with a tuple. */
@@ -176,7 +185,7 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   #compile(): Compiled {
     if (this.#compiled !== undefined) return this.#compiled;
     const need = present(this.need, 'only a waiter with a need has a template');
-    matching.bytes += compileBytes + need.template.length;
+    this.service.meter.add(compileBytes + need.template.length);
     const template = templateOf(need);
     const { amount } = need;
     const query = {

@@ -1,5 +1,7 @@
 /** Gives a waiting transaction its turn: reserves what it needs, and wakes it (protocol Q2 to Q5). */
-import { matching, numberOf } from '@tuplet/proto';
+
+import type { Meter } from '@tuplet/proto';
+import { numberOf } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { Slot, TupleId } from '../../../base/ids.ts';
 import type { EarlierIncrement } from '../../../schema/gen/log.ts';
@@ -24,6 +26,7 @@ const sharedTemplateBytesMax = 4_096;
 
 export class Turns implements Service<TransactionWaiter> {
   readonly windows: ReaderWindows = new ReaderWindows();
+  readonly meter: Meter;
   readonly #context: LeaderContext;
   readonly #groups: WorkerGroups;
   readonly #searches: WaiterSearches;
@@ -32,6 +35,7 @@ export class Turns implements Service<TransactionWaiter> {
 
   constructor(context: LeaderContext) {
     this.#context = context;
+    this.meter = context.comparisons;
     this.#searches = new WaiterSearches(context, (waiter, tuples) => this.#give(waiter, tuples));
     this.#groups = new WorkerGroups({
       stalled: (waiters) => this.#stall(waiters),
@@ -113,7 +117,7 @@ export class Turns implements Service<TransactionWaiter> {
       return 'lacks';
     }
     if (!waiter.accepts(tuple, bytes)) return 'lacks';
-    const later = this.#context.amounts.after(tuple, bytes);
+    const later = this.#context.amounts.after(tuple, bytes, this.meter);
     if (later !== bytes && !waiter.accepts(tuple, later)) return 'lacks';
     const intent = state.intents.changerOf(row);
     if (intent !== undefined) locks.releaseAfter(intent, tuple);
@@ -142,7 +146,7 @@ export class Turns implements Service<TransactionWaiter> {
 
   #give(waiter: TransactionWaiter, tuples: readonly TupleId[]): void {
     const { waitQueue, nowMs } = this.#context;
-    matching.bytes += lookupBytes;
+    this.meter.add(lookupBytes);
     if (waiter.wokenFor === undefined) waiter.share?.charge();
     waiter.wokenFor = tuples[0];
     this.#noteStrictTurn(waiter, tuples);

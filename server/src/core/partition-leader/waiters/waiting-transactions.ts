@@ -295,15 +295,22 @@ export class WaitingTransactions {
     const tuple = state.tuples.idOf(row);
     const reserved = reservations.countedOn(tuple);
     if (reserved.size === 0 || this.#hasReserved(visitor, tuple)) return true;
-    const stored = afterEarlier(earlier, tuple, state.tuples.bytesOf(row));
-    let bytes = this.#context.amounts.after(tuple, stored);
-    if (visitor.rank === undefined || matches(template, bytes)) return matches(template, bytes);
+    const stored = afterEarlier(
+      earlier,
+      tuple,
+      state.tuples.bytesOf(row),
+      this.#context.comparisons,
+    );
+    let bytes = this.#context.amounts.after(tuple, stored, this.#context.comparisons);
+    if (visitor.rank === undefined || matches(template, bytes, this.#context.comparisons))
+      return matches(template, bytes, this.#context.comparisons);
     const isAhead = aheadOf(visitor);
     for (const each of reserved) {
       const amount = isAhead(each) ? undefined : amountReserved(each);
-      if (amount !== undefined) bytes = plus(bytes, amount.field, -amount.delta);
+      if (amount !== undefined)
+        bytes = plus(bytes, amount.field, -amount.delta, this.#context.comparisons);
     }
-    return matches(template, bytes);
+    return matches(template, bytes, this.#context.comparisons);
   }
 
   #hasReserved({ waiter }: Visitor, tuple: TupleId): boolean {

@@ -1,4 +1,6 @@
 /** What a definition means: which options it uses, how large it is, and the hash of a tuple's key. */
+
+import type { Meter } from '@tuplet/proto';
 import {
   encodeValue,
   type FieldOffsets,
@@ -149,6 +151,7 @@ const hash: Hash64 = { low: 0, high: 0 };
 export function keyHasher(
   space: SpaceId,
   { tags, key }: Definition,
+  meter: Meter,
 ): (bytes: Uint8Array, offsets: FieldOffsets) => number {
   const tag = keyOf(tags[0] ?? null);
   return (bytes, offsets) => {
@@ -156,7 +159,7 @@ export function keyHasher(
     keys.raw(tag);
     for (const path of key) {
       keys.byte(path.field);
-      writePathKey(keys, path, bytes, offsets);
+      writePathKey(keys, path, bytes, offsets, meter);
     }
     keys.uint32(space);
     hashInto(keys.bytes, 0, keys.position, hash);

@@ -4,6 +4,7 @@
  * everything else.
  */
 
+import type { Meter } from '@tuplet/proto';
 import {
   decodeValue,
   FieldOffsets,
@@ -133,7 +134,13 @@ export class Definitions implements ContentObserver, JobCounter {
       if (tags.length === each.definition.tags.length) return each;
       return tags.length === 0 ? [] : { ...each, definition: { ...each.definition, tags } };
     });
-    const defined = newDefined(space, definition, keys, this.#takesAfter(before, definition));
+    const defined = newDefined(
+      space,
+      definition,
+      keys,
+      this.#takesAfter(before, definition),
+      this.#state.tuples.comparisons,
+    );
     for (const tag of definition.tags)
       if (this.ofTag(space, tag)?.jobTags.has(identityOfValue(tag))) addJobTags(defined, [tag]);
     // Forget the oldest plain definitions if the space is over its limit.
@@ -278,7 +285,13 @@ export class Definitions implements ContentObserver, JobCounter {
     }
     const { space, definition } = item;
     const keys = definition.isUnique ? new UniqueKeys(this.#state, definition) : undefined;
-    this.#loaded = newDefined(space, definition, keys, new RecentTakes());
+    this.#loaded = newDefined(
+      space,
+      definition,
+      keys,
+      new RecentTakes(),
+      this.#state.tuples.comparisons,
+    );
     // Saved definitions do not overlap. `set` would encode all earlier tags again to find that out.
     this.#byTag.add(space, [this.#loaded], () => definition.tags);
     this.#setLists(space, [...this.ofSpace(space), this.#loaded]);
@@ -290,8 +303,9 @@ export function newDefined(
   definition: Definition,
   keys: UniqueKeys | undefined,
   takes: RecentTakes,
+  meter: Meter,
 ): Defined {
-  const hashKey = keyHasher(space, definition);
+  const hashKey = keyHasher(space, definition, meter);
   const fields = definition.fields.length > 0 ? new NamedFields(definition) : undefined;
   const keyed = new KeyHasher(definition.key);
   return { space, definition, fields, hashKey, keyed, keys, takes, jobTags: new Set() };

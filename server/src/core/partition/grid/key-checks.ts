@@ -1,5 +1,6 @@
 /** Finds tuples by their unique keys, and checks that a change keeps the keys unique (semantics 7.3 to 7.6). */
 
+import type { Meter } from '@tuplet/proto';
 import {
   contentStart,
   decodeValue,
@@ -8,6 +9,7 @@ import {
   type FieldPath,
   locate,
   located,
+  noMeter,
   StoredTag,
   type Value,
   valueText,
@@ -181,7 +183,7 @@ export function sharesKey(
 ): boolean {
   const { definitions } = state;
   const isSameTag = definitions.ofTuple(space, one) === definitions.ofTuple(space, other);
-  return isSameTag && !changesKey(state, space, one, other);
+  return isSameTag && !changesKey(state, space, one, other, state.tuples.comparisons);
 }
 
 /** Whether new contents with the same tag have another key. A tag that is still split by a former key keeps that, too. */
@@ -190,12 +192,13 @@ export function changesKey(
   space: SpaceId,
   old: Uint8Array,
   next: Uint8Array,
+  meter: Meter,
 ): boolean {
   const cut = family.keyCutOf(space, tagOf(old));
   const key = cut?.key ?? definitions.ofTuple(space, old)?.definition.key ?? [];
   if (key.length === 0) return false;
-  const before = encodeKeyFields(key, old, offsets.scan(old));
-  const after = encodeKeyFields(key, next, offsets.scan(next));
+  const before = encodeKeyFields(key, old, offsets.scan(old), meter);
+  const after = encodeKeyFields(key, next, offsets.scan(next), meter);
   return !equalBytes(before, 0, before.length, after, 0, after.length);
 }
 
@@ -210,9 +213,10 @@ function encodeKeyFields(
   key: readonly FieldPath[],
   tuple: Uint8Array,
   fields: FieldOffsets,
+  meter: Meter,
 ): Uint8Array {
   keyWriter.reset();
-  for (const path of key) writePathKey(keyWriter, path, tuple, fields);
+  for (const path of key) writePathKey(keyWriter, path, tuple, fields, meter);
   return keyWriter.finish();
 }
 
@@ -223,7 +227,7 @@ export function keyText(key: readonly FieldPath[], tuple: Uint8Array): string {
 }
 
 function valueAt(path: FieldPath, tuple: Uint8Array): Value | undefined {
-  const isThere = locate(path, tuple, offsets.scan(tuple));
+  const isThere = locate(path, tuple, offsets.scan(tuple), noMeter);
   return isThere ? shownValue(tuple.subarray(located.start, located.end)) : undefined;
 }
 

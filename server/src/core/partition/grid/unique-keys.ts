@@ -84,7 +84,7 @@ export class UniqueKeys {
 
   /** The rows that have the hash of `wanted`, the oldest first. */
   #candidates(): Row[] {
-    const hash = hashKeys(wanted, this.index.salt);
+    const hash = hashKeys(wanted, this.index.salt, this.#state.tuples.comparisons);
     const cursor = this.index.seek(hash);
     const rows: Row[] = [];
     for (let row = cursor.rowIn(hash); row !== noRow; cursor.advance(), row = cursor.rowIn(hash))
@@ -108,7 +108,9 @@ export class UniqueKeys {
 
   #write(writer: Writer, bytes: Uint8Array, fields: FieldOffsets): boolean {
     writer.reset();
-    return this.index.fields.every((path) => writePathKey(writer, path, bytes, fields));
+    return this.index.fields.every((path) =>
+      writePathKey(writer, path, bytes, fields, this.#state.tuples.comparisons),
+    );
   }
 }
 

@@ -1,5 +1,13 @@
 /** Finds the jobs in a block of a history that meet the conditions of a search. */
-import { encodeValue, equalStored, FieldOffsets, matchTuple, Reader, Writer } from '@tuplet/proto';
+import {
+  encodeValue,
+  equalStored,
+  FieldOffsets,
+  matchTuple,
+  noMeter,
+  Reader,
+  Writer,
+} from '@tuplet/proto';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import type { HistoryQuery, NumberedJob } from '../../../schema/gen/coordination.ts';
 import { type FinishedJob, readFinishedJob } from '../../../schema/gen/results.ts';
@@ -21,7 +29,10 @@ export function jobTestOf(query: HistoryQuery): (job: FinishedJob) => boolean {
     const { endedAtMs, outcome, tuple } = job;
     if (endedAtMs < sinceMs || endedAtMs >= untilMs || (id > 0 && id !== tuple.id)) return false;
     if (outcomes.length > 0 && !outcomes.includes(outcome)) return false;
-    if (template !== undefined && !matchTuple(template, tuple.bytes, offsets.scan(tuple.bytes)))
+    if (
+      template !== undefined &&
+      !matchTuple(template, tuple.bytes, offsets.scan(tuple.bytes), noMeter)
+    )
       return false;
     if (values.length > 0 && !someValue(tuple.bytes, isWanted)) return false;
     return text === '' || hasText(job) || job.attempts.some(hasText);

@@ -1,5 +1,6 @@
 /** The steps of a job, and their limits. Replicas must agree on these, so they cannot change. */
 
+import type { Meter } from '@tuplet/proto';
 import { FieldOffsets, limits, matchTuple } from '@tuplet/proto';
 import type { Settlement, Step, StoredRejection, Wait } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
@@ -116,7 +117,11 @@ export function isStepCheck(settlement: Settlement): boolean {
 }
 
 /** Semantics 5.34: returns why a stored step cannot stand for the one that a handler asks for, or undefined. */
-export function changedStep(stored: Step, { name, wait }: Step): StoredRejection | undefined {
+export function changedStep(
+  stored: Step,
+  { name, wait }: Step,
+  meter: Meter,
+): StoredRejection | undefined {
   if (kindOf(stored.wait) !== kindOf(wait)) return rejected('step-changed', name, 'method');
   if (stored.wait?.count !== wait?.count) return rejected('step-changed', name, 'count');
   if (wait === undefined || stored.wait?.template === wait.template) return undefined;
@@ -124,7 +129,8 @@ export function changedStep(stored: Step, { name, wait }: Step): StoredRejection
   const { tuples = [] } = stored;
   const template = templateOf(wait);
   const fits =
-    tuples.length > 0 && tuples.every((each) => matchTuple(template, each, offsets.scan(each)));
+    tuples.length > 0 &&
+    tuples.every((each) => matchTuple(template, each, offsets.scan(each), meter));
   return fits ? undefined : rejected('step-changed', name, 'template');
 }
 

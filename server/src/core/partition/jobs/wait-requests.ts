@@ -1,4 +1,6 @@
 /** Tells the partitions with the matches what a job waits for, and where it stands in their wait queues (protocol A1). */
+
+import type { Meter } from '@tuplet/proto';
 import {
   decodeValue,
   FieldOffsets,
@@ -42,8 +44,9 @@ export function weightKeyOf(
   { key: [first] }: Definition,
   bytes: Uint8Array,
   scanned: FieldOffsets,
+  meter: Meter,
 ): string | undefined {
-  if (first === undefined || !locate(first, bytes, scanned)) return undefined;
+  if (first === undefined || !locate(first, bytes, scanned, meter)) return undefined;
   // Lists and records have no weights, and long ones take long to decode.
   const kind = bytes[located.start];
   if (kind === StoredTag.LIST || kind === StoredTag.RECORD) return undefined;
@@ -121,7 +124,7 @@ function keysOf(
   // A rate does not hold back a job that continues after a wait.
   const limitedKey = definition.perKey.atOnce > 0 ? key : 0;
   if (!definition.isFair) return { limitedKey };
-  const name = weightKeyOf(definition, bytes, offsets);
+  const name = weightKeyOf(definition, bytes, offsets, tuples.comparisons);
   const weight = definition.weights.find((each) => each.key === name)?.weight ?? 1;
   return {
     fairKey: { definition: hash32(keyOf(definition.tags[0] ?? null)), key, weight },

@@ -3,7 +3,8 @@ import type { Template } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 import type { AttemptId, Intent } from '../../../schema/gen/log.ts';
-import { LockBudget, LockMatcher } from './lock-matcher.ts';
+import { LockBudget } from './comparison-meter.ts';
+import { LockMatcher } from './lock-matcher.ts';
 import { noRow, type Row } from './rows.ts';
 import type { TupleStore } from './tuple-store.ts';
 

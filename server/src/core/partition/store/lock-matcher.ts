@@ -1,36 +1,23 @@
 /** Compares tuples with the templates that transactions lock, up to a limit (protocol T4). */
-import { FieldOffsets, matching, matchTuple, matchValue, type Template } from '@tuplet/proto';
+import { FieldOffsets, matchTuple, matchValue, type Template } from '@tuplet/proto';
 import { tagBytesMax } from '../../../base/limits.ts';
 import type { Effect } from '../../../schema/gen/log.ts';
+import type { LockBudget } from './comparison-meter.ts';
 import { noRow, type Row } from './rows.ts';
 import { isComplete } from './stub.ts';
 import type { TupleStore } from './tuple-store.ts';
 
-/** The most that one budget allows, in bytes. Replicas must agree on it, and on `comparisonBytes`. */
-const comparedBytesMax = 4_194_304;
-/** Each comparison counts as this many more bytes. */
+/** Each comparison counts as this many more bytes. Replicas must agree on it. */
 const comparisonBytes = 32;
 
 const offsets = new FieldOffsets();
-
-/** What is left to compare, in bytes. */
-export class LockBudget {
-  bytesLeft: number = comparedBytesMax;
-
-  renew(): void {
-    this.bytesLeft = comparedBytesMax;
-  }
-}
-
-/** For a leader's current piece of work, which can ask about thousands of tuples. A log entry has its own budget. */
-export const leaderBudget: LockBudget = new LockBudget();
 
 /** Beyond its budget, every tuple counts as a match. So a caller may wait because of a match, but must not skip work. */
 export class LockMatcher {
   readonly #tuples: TupleStore;
   readonly #budget: LockBudget;
 
-  constructor(tuples: TupleStore, budget: LockBudget = leaderBudget) {
+  constructor(tuples: TupleStore, budget: LockBudget = tuples.comparisons.lockBudget) {
     this.#tuples = tuples;
     this.#budget = budget;
   }
@@ -46,7 +33,7 @@ export class LockMatcher {
 
   countBytes(bytes: number): void {
     this.#budget.bytesLeft -= bytes;
-    matching.bytes += bytes;
+    this.#tuples.comparisons.add(bytes);
   }
 
   matchesRow(templates: readonly Template[], row: Row): boolean {
@@ -73,7 +60,10 @@ export class LockMatcher {
     if (this.isExhausted) return true;
     offsets.scan(bytes);
     const candidates = this.#withTag(templates, bytes, bytes.length);
-    return this.isExhausted || candidates.some((template) => matchTuple(template, bytes, offsets));
+    return (
+      this.isExhausted ||
+      candidates.some((template) => matchTuple(template, bytes, offsets, this.#tuples.comparisons))
+    );
   }
 
   /**
@@ -87,7 +77,9 @@ export class LockMatcher {
       this.count(alternatives.length);
       const hasOtherTag = alternatives.every(
         ({ matchers: [tag] }) =>
-          isTagKnown && tag?.kind === 'actual' && !matchValue(tag, bytes, start, end),
+          isTagKnown &&
+          tag?.kind === 'actual' &&
+          !matchValue(tag, bytes, start, end, this.#tuples.comparisons),
       );
       if (!hasOtherTag) this.#budget.bytesLeft -= passes * size;
       return !hasOtherTag;

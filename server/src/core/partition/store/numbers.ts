@@ -1,4 +1,6 @@
 /** Reads the numbers in stored tuples. */
+
+import type { Meter } from '@tuplet/proto';
 import { FieldOffsets, type FieldPath, locate, located, numberAt, StoredTag } from '@tuplet/proto';
 import type { Row } from './rows.ts';
 import type { TupleStore } from './tuple-store.ts';
@@ -11,15 +13,16 @@ export function numberIn(
   row: Row,
   path: FieldPath,
 ): number | bigint | undefined {
-  return numberInScanned(tuples.scanWith(row, [path], offsets), offsets, path);
+  return numberInScanned(tuples.scanWith(row, [path], offsets), offsets, path, tuples.comparisons);
 }
 
 export function numberInScanned(
   bytes: Uint8Array,
   scanned: FieldOffsets,
   path: FieldPath,
+  meter: Meter,
 ): number | bigint | undefined {
-  if (!locate(path, bytes, scanned)) return undefined;
+  if (!locate(path, bytes, scanned, meter)) return undefined;
   const kind = bytes[located.start];
   return kind === StoredTag.INT || kind === StoredTag.FLOAT
     ? numberAt(bytes, located.start)

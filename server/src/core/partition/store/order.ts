@@ -1,18 +1,19 @@
 /** Sorts tuples by a field, and then by age (semantics 3.39). Indexes, searches and routers share this. */
+
+import type { Meter } from '@tuplet/proto';
 import {
   compareBytes,
   type FieldOffsets,
   keyOf,
   locate,
   located,
-  matching,
   Writer,
   writeKey,
 } from '@tuplet/proto';
 import { sortKeyBytesMax } from '../../../base/limits.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 
-/** Finding a sort key costs as much as comparing this many bytes, in addition to its own (see `matching`). */
+/** Finding a sort key costs as much as comparing this many bytes, in addition to its own (see `ComparisonMeter`). */
 const sortKeyCostBytes = 96;
 
 const writer = new Writer(1_024);
@@ -21,12 +22,17 @@ const nullKey = keyOf(null);
 export const noKey: Uint8Array = new Uint8Array(0);
 
 /** The beginning of the key encoding of the value by which a tuple is sorted. */
-export function sortKey({ field }: Order, bytes: Uint8Array, offsets: FieldOffsets): Uint8Array {
-  matching.bytes += sortKeyCostBytes;
-  if (!locate(field, bytes, offsets)) return nullKey;
+export function sortKey(
+  { field }: Order,
+  bytes: Uint8Array,
+  offsets: FieldOffsets,
+  meter: Meter,
+): Uint8Array {
+  meter.add(sortKeyCostBytes);
+  if (!locate(field, bytes, offsets, meter)) return nullKey;
   writer.reset();
   writeKey(writer, bytes, located.start, located.end);
-  matching.bytes += writer.position;
+  meter.add(writer.position);
   return writer.bytes.slice(0, Math.min(writer.position, sortKeyBytesMax));
 }
 

@@ -6,6 +6,8 @@
  * length, but the length ends with a superfluous zero byte, which no canonical value has. A list or
  * record then has the stubs of all its elements, or nothing.
  */
+
+import type { Meter } from '@tuplet/proto';
 import {
   type CompiledMatcher,
   type CompiledPattern,
@@ -154,10 +156,11 @@ export function matchStub(
   { alternatives }: Template,
   stub: Uint8Array,
   fields: FieldOffsets,
+  meter: Meter,
 ): Verdict {
   let verdict: Verdict = false;
   for (const pattern of alternatives) {
-    const one = matchFields(pattern, stub, fields);
+    const one = matchFields(pattern, stub, fields, meter);
     if (one === true) return true;
     if (one === undefined) verdict = undefined;
   }
@@ -168,6 +171,7 @@ function matchFields(
   { matchers, padded, rest }: CompiledPattern,
   stub: Uint8Array,
   fields: FieldOffsets,
+  meter: Meter,
 ): Verdict {
   if (fields.arity < matchers.length || (!rest && fields.arity > matchers.length)) return false;
   const kind = matchers[0]?.kind;
@@ -177,7 +181,7 @@ function matchFields(
   for (let at = 0; at < fields.arity && verdict !== false; at += 1) {
     const matcher = matchers[at] ?? padded[at - matchers.length];
     if (matcher === undefined) break;
-    verdict = both(verdict, matchPart(matcher, stub, fields.start(at), fields.end(at)));
+    verdict = both(verdict, matchPart(matcher, stub, fields.start(at), fields.end(at), meter));
   }
   return verdict;
 }
@@ -191,15 +195,16 @@ function matchPart(
   stub: Uint8Array,
   start: number,
   end: number,
+  meter: Meter,
 ): Verdict {
-  if (isComplete(stub, start)) return matchValue(matcher, stub, start, end);
+  if (isComplete(stub, start)) return matchValue(matcher, stub, start, end, meter);
   const kind = stub[start];
   const content = contentStart(stub, start);
   switch (matcher.kind) {
     case 'any':
     case 'formal':
     case 'number-range':
-      return matchValue(matcher, stub, start, end);
+      return matchValue(matcher, stub, start, end, meter);
     case 'actual': {
       if (matcher.bytes[matcher.start] !== kind) return false;
       // Equal lists and records can differ in length, because 1 equals 1.0.
@@ -213,18 +218,18 @@ function matchPart(
     case 'any-of':
       return undefined;
     case 'negation': {
-      const verdict = matchPart(matcher.matcher, stub, start, end);
+      const verdict = matchPart(matcher.matcher, stub, start, end, meter);
       return verdict === undefined ? undefined : !verdict;
     }
     case 'list':
     case 'list-of':
       if (kind !== StoredTag.LIST) return false;
-      return content === end ? undefined : matchElements(matcher, stub, content, end);
+      return content === end ? undefined : matchElements(matcher, stub, content, end, meter);
     case 'contains':
       return kind === StoredTag.LIST ? undefined : false;
     case 'record':
       if (kind !== StoredTag.RECORD) return false;
-      return content === end ? undefined : matchEntries(matcher, stub, content, end);
+      return content === end ? undefined : matchEntries(matcher, stub, content, end, meter);
   }
 }
 
@@ -233,6 +238,7 @@ function matchElements(
   stub: Uint8Array,
   start: number,
   end: number,
+  meter: Meter,
 ): Verdict {
   let verdict: Verdict = true;
   let count = 0;
@@ -240,7 +246,7 @@ function matchElements(
     const matcher = list.kind === 'list' ? list.pattern.matchers[count] : list.matcher;
     if (matcher === undefined) return list.kind === 'list' && list.pattern.rest && verdict;
     const element = contentStart(stub, at);
-    verdict = both(verdict, matchPart(matcher, stub, element, endOf(stub, at)));
+    verdict = both(verdict, matchPart(matcher, stub, element, endOf(stub, at), meter));
   }
   return list.kind === 'list' && count < list.pattern.matchers.length ? false : verdict;
 }
@@ -251,6 +257,7 @@ function matchEntries(
   stub: Uint8Array,
   start: number,
   end: number,
+  meter: Meter,
 ): Verdict {
   let verdict: Verdict = true;
   let count = 0;
@@ -262,7 +269,7 @@ function matchEntries(
     const keyEnd = endOf(stub, key);
     if (compareBytes(stub, contentStart(stub, key), keyEnd, bytes, from, to) !== 0) continue;
     const value = contentStart(stub, keyEnd);
-    verdict = both(verdict, matchPart(wanted.matcher, stub, value, endOf(stub, at)));
+    verdict = both(verdict, matchPart(wanted.matcher, stub, value, endOf(stub, at), meter));
     count += 1;
   }
   return count === entries.length && verdict;

@@ -1,10 +1,11 @@
 /** An index of tuples: groups them by a hash of some fields, and sorts each group by age or by a field. */
+
+import type { Meter } from '@tuplet/proto';
 import {
   equalBytes,
   FieldOffsets,
   type FieldPath,
   hash32,
-  matching,
   NumberMap,
   Writer,
   writePathKey,
@@ -43,8 +44,8 @@ const prime = 1_073_741_789;
  * The hash of the key encodings in a writer: a polynomial in `salt` (Carter and Wegman 1979). Without the salt,
  * nobody can find keys that collide. The salt 0 selects MurmurHash3, which lacks this property but is much faster.
  */
-export function hashKeys({ bytes, position }: Writer, salt: number): number {
-  matching.bytes += position >> 1;
+export function hashKeys({ bytes, position }: Writer, salt: number, meter: Meter): number {
+  meter.add(position >> 1);
   if (salt === 0) return hash32(bytes, 0, position) >>> 2;
   const factor = salt % prime;
   const [high, low] = [factor >>> 15, factor & 0x7fff];
@@ -234,9 +235,13 @@ export class TupleIndex {
 
   #entryOf(bytes: Uint8Array, fields: FieldOffsets, id: number): Entry {
     keys.reset();
-    for (const field of this.fields) writePathKey(keys, field, bytes, fields);
-    const key = this.order === undefined ? noKey : sortKey(this.order, bytes, fields);
-    return { hash: hashKeys(keys, this.salt), key, id };
+    for (const field of this.fields)
+      writePathKey(keys, field, bytes, fields, this.#tuples.comparisons);
+    const key =
+      this.order === undefined
+        ? noKey
+        : sortKey(this.order, bytes, fields, this.#tuples.comparisons);
+    return { hash: hashKeys(keys, this.salt, this.#tuples.comparisons), key, id };
   }
 
   #valueAt({ key, id }: Position): number {

@@ -9,7 +9,6 @@ import {
   locate,
   located,
   MATCHES,
-  matching,
   missedBy,
   NumberMap,
   type Template,
@@ -21,6 +20,7 @@ import { limits } from '../../../base/limits.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { AgeList } from './age-list.ts';
+import { ComparisonMeter } from './comparison-meter.ts';
 import { Deadlines } from './deadlines.ts';
 import { allFields, differingFields, type FieldMask } from './field-mask.ts';
 import { PartitionFiles } from './file-references.ts';
@@ -38,7 +38,7 @@ import { fileWork, tupleWork, visitWork, WorkMeter } from './work-meter.ts';
  * access of 1 to 2 µs.
  */
 const loadedSliceRows = 1_024;
-/** Reading a tuple from a file costs as much as comparing this many more bytes (see `matching`). */
+/** Reading a tuple from a file costs as much as comparing this many more bytes (see `ComparisonMeter`). */
 const fileReadBytes = 16_384;
 /**
  * Maximum size of the tuples from files that stay in memory while clients have them, in bytes. The end
@@ -123,7 +123,8 @@ export class TupleStore {
   readonly slabs: Slabs = new Slabs();
   readonly deadlines: Deadlines = new Deadlines(this.rows);
   readonly tags: TagCounts = new TagCounts(this);
-  readonly meter: WorkMeter = new WorkMeter();
+  readonly comparisons: ComparisonMeter = new ComparisonMeter();
+  readonly meter: WorkMeter = new WorkMeter(this.comparisons);
   /** The parts of the leader that must learn about changes now. */
   readonly observers: Set<RowObserver> = new Set();
   /**
@@ -202,9 +203,12 @@ export class TupleStore {
     if (this.rows.stubBytes(row) === 0) return chunk;
     const isKnown = (path: FieldPath): boolean =>
       path.field >= fields.arity ||
-      isComplete(chunk, locate(path, chunk, fields) ? located.start : fields.start(path.field));
+      isComplete(
+        chunk,
+        locate(path, chunk, fields, this.comparisons) ? located.start : fields.start(path.field),
+      );
     if (paths.every(isKnown)) return chunk;
-    matching.bytes += fileReadBytes + this.rows.size(row);
+    this.comparisons.add(fileReadBytes + this.rows.size(row));
     const bytes = this.#copyOf(row);
     fields.scan(bytes);
     return bytes;
@@ -212,7 +216,9 @@ export class TupleStore {
 
   /** Where a tuple is in an order, or else by age. */
   positionOf(row: Row, order: Order | undefined): Position {
-    const key = order && sortKey(order, this.scanWith(row, [order.field], positions), positions);
+    const key =
+      order &&
+      sortKey(order, this.scanWith(row, [order.field], positions), positions, this.comparisons);
     return { key: key ?? noKey, id: this.idOf(row) };
   }
 
@@ -309,12 +315,13 @@ export class TupleStore {
   /** Compares some alternatives of the template, see `missedBy`. */
   missedBy(template: Template, row: Row, from?: number, end?: number): number {
     const chunk = this.scan(row, offsets);
-    if (this.rows.stubBytes(row) === 0) return missedBy(template, chunk, offsets, from, end);
-    const verdict = matchStub(template, chunk, offsets);
+    if (this.rows.stubBytes(row) === 0)
+      return missedBy(template, chunk, offsets, this.comparisons, from, end);
+    const verdict = matchStub(template, chunk, offsets, this.comparisons);
     if (verdict !== undefined) return verdict ? MATCHES : template.alternatives.length;
     const bytes = this.#copyOf(row);
-    const missed = missedBy(template, bytes, offsets.scan(bytes), from, end);
-    matching.bytes += fileReadBytes + bytes.length;
+    const missed = missedBy(template, bytes, offsets.scan(bytes), this.comparisons, from, end);
+    this.comparisons.add(fileReadBytes + bytes.length);
     return missed;
   }
 

@@ -2,7 +2,7 @@
  * The unit of work, and the meter for what the store really does (decision 0017). Work is measured in bytes.
  * Replicas must agree on these prices, so they can only change with a new format.
  */
-import { matching } from '@tuplet/proto';
+import type { Meter } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 
 /** The work of changing a tuple, besides its size. */
@@ -11,7 +11,7 @@ export const tupleWork = 512;
 export const fileWork = 4_096;
 /** The work of looking at a tuple without changing or copying it. */
 export const visitWork = 16;
-/** The work of comparing a byte (see `matching`). An entry can compare a tuple several times to change it. */
+/** The work of comparing a byte. An entry can compare a tuple several times to change it. */
 const comparedByteWork = 1 / 4;
 
 /**
@@ -22,6 +22,11 @@ export class WorkMeter {
   /** All work since the state was loaded. */
   total = 0;
   #end = Number.POSITIVE_INFINITY;
+  readonly #comparisons: Meter;
+
+  constructor(comparisons: Meter) {
+    this.#comparisons = comparisons;
+  }
 
   /** Makes `add` throw InvariantError after this much additional work, including comparisons. */
   limit(work: number): void {
@@ -29,7 +34,7 @@ export class WorkMeter {
   }
 
   get #withComparisons(): number {
-    return this.total + matching.bytes * comparedByteWork;
+    return this.total + this.#comparisons.bytes * comparedByteWork;
   }
 
   add(work: number): void {

@@ -1,6 +1,5 @@
 import { deepStrictEqual, strictEqual } from 'node:assert';
 import { env } from 'node:process';
-import { matching } from '@tuplet/proto';
 import test from 'ava';
 import fc from 'fast-check';
 import type { LogIndex, Sequence, SpaceId, TupleId } from '../../../base/ids.ts';
@@ -10,6 +9,7 @@ import { described } from '../jobs/described.ts';
 import { PartitionState } from '../partition-state.ts';
 import { SnapshotCut } from '../snapshot/snapshot.ts';
 import { stateHashOf } from '../snapshot/state-hash.ts';
+import { ComparisonMeter } from '../store/comparison-meter.ts';
 import type { Row } from '../store/rows.ts';
 import { WorkMeter } from '../store/work-meter.ts';
 import { comparable, loadState, resultIn } from './testing-driver.ts';
@@ -199,13 +199,13 @@ test('jobs with steps behave like their model [5.22, 5.27, 15.6, 15.7, 15.12]', 
 });
 
 test('no entry depends on how much its templates read', (t) => {
-  const counted = Object.getOwnPropertyDescriptor(matching, 'bytes') ?? {};
+  const counted = Object.getOwnPropertyDescriptor(ComparisonMeter.prototype, 'bytes') ?? {};
   let bytes = 0;
   const get = (): number => {
     bytes += 1e9;
     return bytes;
   };
-  Object.defineProperty(matching, 'bytes', { configurable: true, get, set: () => undefined });
+  Object.defineProperty(ComparisonMeter.prototype, 'bytes', { configurable: true, get });
   // The meter would stop the replica, which changes no outcome.
   const { limit } = WorkMeter.prototype;
   WorkMeter.prototype.limit = () => undefined;
@@ -214,7 +214,7 @@ test('no entry depends on how much its templates read', (t) => {
     fc.assert(property, { numRuns: Math.ceil(numRuns / 10) });
   } finally {
     // Other test files share the thread.
-    Object.defineProperty(matching, 'bytes', counted);
+    Object.defineProperty(ComparisonMeter.prototype, 'bytes', counted);
     WorkMeter.prototype.limit = limit;
   }
   t.pass();

@@ -9,6 +9,7 @@ import {
   encodeTuple,
   FieldOffsets,
   matchTuple,
+  noMeter,
   type Template,
 } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
@@ -37,7 +38,9 @@ export function keyIn(bytes: Uint8Array): unknown {
 }
 
 function matches(template: Template, bytes: Uint8Array | undefined): boolean {
-  return bytes !== undefined && matchTuple(template, bytes, new FieldOffsets().scan(bytes));
+  return (
+    bytes !== undefined && matchTuple(template, bytes, new FieldOffsets().scan(bytes), noMeter)
+  );
 }
 
 export function hasSteps({ steps }: ModelTuple): boolean {

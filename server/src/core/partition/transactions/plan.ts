@@ -8,7 +8,6 @@ import {
   FieldOffsets,
   hash32,
   limits,
-  matching,
   matchTuple,
   reservedTagOf,
   type Template,
@@ -143,7 +142,12 @@ export class Plan {
     const draft = typeof tuple === 'number' ? this.#byRow.get(tuple) : tuple;
     const { contents, kind, row = tuple as Row } = draft ?? {};
     if (contents !== undefined)
-      return matchTuple(template, contents.bytes, offsets.scan(contents.bytes));
+      return matchTuple(
+        template,
+        contents.bytes,
+        offsets.scan(contents.bytes),
+        this.#state.tuples.comparisons,
+      );
     return kind !== 'remove' && row !== noRow && this.#state.tuples.matches(row, template);
   }
 
@@ -228,7 +232,7 @@ export class Plan {
   #predecessorsOf(tuple: Uint8Array): Uint8Array[] {
     const removed = this.drafts.filter(({ completes, isTaken }) => completes || isTaken);
     const all = removed.map(({ row }) => this.#state.tuples.bytesOf(row));
-    for (const { length } of all) matching.bytes += length + tuple.length;
+    for (const { length } of all) this.#state.tuples.comparisons.add(length + tuple.length);
     return all.filter((old) => sharesKey(this.#state, this.#space, tuple, old));
   }
 
@@ -307,7 +311,7 @@ export class Plan {
         ? updated(old, action, fields)
         : incremented(old, action.field, action.delta, fields);
     if ('cause' in changed) return veto(changed);
-    if (changesKey(this.#state, this.#space, old, changed.bytes))
+    if (changesKey(this.#state, this.#space, old, changed.bytes, this.#state.tuples.comparisons))
       return veto(rejected('other-key'));
     const next = merge(contents ?? { slot: tuples.rows.slot(row), leaseMs: undefined }, changed);
     const kind = action.kind === 'update' ? 'put' : 'increment';
@@ -387,7 +391,7 @@ export class Plan {
     tuple: NewTuple,
     bytes: Uint8Array,
   ): Obstacle | undefined {
-    matching.bytes += bytes.length;
+    this.#state.tuples.comparisons.add(bytes.length);
     return bytes.length > limits.tupleBytesMax
       ? veto(rejected('kept-too-large', bytes.length, limits.tupleBytesMax))
       : this.#set(draft, kind, merge(tuple, { bytes }));

@@ -5,7 +5,7 @@
  * partition and buffers at most one message.
  */
 
-import { FieldOffsets, matching, matchTuple, type Template } from '@tuplet/proto';
+import { FieldOffsets, matchTuple, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { LogIndex, PartitionId, SpaceId } from '../../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../../base/limits.ts';
@@ -19,6 +19,7 @@ import {
 } from '../../../core/partition/events/event-codec.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import { allListed } from '../../../core/partition/notify-listing.ts';
+import { ComparisonMeter } from '../../../core/partition/store/comparison-meter.ts';
 import type { Failure } from '../../../schema/failure.ts';
 import type { Listing, TupleSlice } from '../../../schema/gen/coordination.ts';
 import type { Merge, Split } from '../../../schema/gen/map.ts';
@@ -130,6 +131,7 @@ export class NotifyStream {
   readonly #readings: Reading[];
   readonly #relatives: Relatives;
   readonly #woken: Set<PartitionId>;
+  readonly #comparisons = new ComparisonMeter();
   readonly #offsets: FieldOffsets = new FieldOffsets();
   /**
    * Index of the partition that the next message starts with. It changes, so that no partition
@@ -451,9 +453,10 @@ export class NotifyStream {
 
   #matches(bytes: Uint8Array): boolean {
     if (this.#template === undefined) return true;
-    const before = matching.bytes;
-    const isMatch = matchTuple(this.#template, bytes, this.#offsets.scan(bytes));
-    this.#checks += Math.floor((matching.bytes - before) / scanBytes);
+    const meter = this.#comparisons;
+    const before = meter.bytes;
+    const isMatch = matchTuple(this.#template, bytes, this.#offsets.scan(bytes), meter);
+    this.#checks += Math.floor((meter.bytes - before) / scanBytes);
     return isMatch;
   }
 

@@ -22,6 +22,7 @@ import {
   type MatcherSpec,
   matchTuple,
   matchValue,
+  noMeter,
   type PatternSpec,
   StoredTag,
   type Template,
@@ -179,13 +180,19 @@ function isQuickToCompare({ bytes }: StoredTuple): boolean {
 }
 
 function matches(template: Template, { bytes }: StoredTuple): boolean {
-  return matchTuple(template, bytes, new FieldOffsets().scan(bytes));
+  return matchTuple(template, bytes, new FieldOffsets().scan(bytes), noMeter);
 }
 
 /** Whether the first field is a text that a warning can show. */
 function hasTag({ matchers: [first] }: CompiledPattern): boolean {
   if (first?.kind !== 'actual' || first.end - first.start > tagBytesMax) return false;
-  return matchValue({ kind: 'formal', formal: Kind.STRING }, first.bytes, first.start, first.end);
+  return matchValue(
+    { kind: 'formal', formal: Kind.STRING },
+    first.bytes,
+    first.start,
+    first.end,
+    noMeter,
+  );
 }
 
 /** The fields of a pattern up to its last plain value, with `any` for all other matchers. */
@@ -230,7 +237,7 @@ function shapeDifference(
 }
 
 function accepts(matcher: CompiledMatcher, stored: Uint8Array | undefined): boolean {
-  return stored !== undefined && matchValue(matcher, stored, 0, stored.length);
+  return stored !== undefined && matchValue(matcher, stored, 0, stored.length, noMeter);
 }
 
 /** Whether a matcher checks only the type. Null counts as a value: it often stands for "no result yet". */

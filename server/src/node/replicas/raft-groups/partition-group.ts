@@ -25,7 +25,6 @@ import { canCut } from '../../../core/partition/splits/blockers.ts';
 import { noRow } from '../../../core/partition/store/rows.ts';
 import type { LeaderPorts, MapInfo } from '../../../core/partition-leader/context/ports.ts';
 import { Leader } from '../../../core/partition-leader/leader.ts';
-import { beginWork } from '../../../core/partition-leader/search/comparison-budget.ts';
 import { votersOf } from '../../../core/raft/configuration.ts';
 import { noBytes } from '../../../core/raft/message.ts';
 import type {
@@ -570,7 +569,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
     if (entry.command.kind === 'lead' && entry.command.lost) this.#lose(entry.command.lost.tuples);
     if (entry.command.kind === 'drop-space') this.hasDropped = true;
     if (this.#isIdleTimestamp(entry)) this.#idle = { from: this.changedIndex, to: index };
-    beginWork(this.#state.limits);
+    this.#state.tuples.comparisons.beginWork(this.#state.limits.comparedBytesMax);
     const outcome = applyOrStop(this.#state, index, entry, this.#hooks);
     if (outcome === undefined) return;
     if (entry.settle !== undefined) this.proposed?.applied(entry.command);

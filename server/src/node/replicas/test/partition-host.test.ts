@@ -1,4 +1,4 @@
-import { compileTemplate, encodeTemplate, matching, Template } from '@tuplet/proto';
+import { compileTemplate, encodeTemplate, Template } from '@tuplet/proto';
 import test from 'ava';
 import { defaultSpace, HostWorld, tupleOf } from '../../../../sim/host-world.ts';
 import type {
@@ -10,6 +10,7 @@ import type {
   TimestampMs,
 } from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
+import { comparedBytes } from '../../../core/partition/store/test/testing-meter.ts';
 import { Search } from '../../../core/partition-leader/search/search.ts';
 import { Entry, EntryKind, Message, MessageKind } from '../../../core/raft/message.ts';
 import { writeMapEntry } from '../../../schema/gen/map.ts';
@@ -814,8 +815,8 @@ test("a follower with a stalled disk drops its leaders' entries, and accepts the
 test('calls are answered while all partitions search for the most expensive template [2.14]', async (t) => {
   const world = new HostWorld();
   // This clock only measures work: a million compared bytes take 1 ms.
-  const start = matching.bytes;
-  const monotonicMs = (): number => world.nowMs + (matching.bytes - start) / 1e6;
+  const start = comparedBytes();
+  const monotonicMs = (): number => world.nowMs + (comparedBytes() - start) / 1e6;
   const host = await world.start({ partitions: 16, clock: { ...world.clock, monotonicMs } });
   const router = world.router(host);
   const partitions = Array.from({ length: 16 }, (_, at) => (at + 1) as PartitionId);
@@ -830,12 +831,12 @@ test('calls are answered while all partitions search for the most expensive temp
   const template = compileTemplate(encodeTemplate(Array.from({ length: 8 }, () => alternative)));
   if (!(template instanceof Template)) throw new Error(template.message);
   const count = { kind: 'count', space: defaultSpace, template, states: ['ready'] } as const;
-  const before = matching.bytes;
+  const before = comparedBytes();
   const searches = partitions.slice(1).map((partition) => router.send(partition, count));
   await world.answer(router, router.count(p1));
   t.true(searches.some((call) => router.last(call) === undefined));
   for (const call of searches) await world.answer(router, call);
-  const totalMs = (matching.bytes - before) / 1e6;
+  const totalMs = (comparedBytes() - before) / 1e6;
   const { longestTurnMs } = host.stats();
   t.true(longestTurnMs < 50 && totalMs > 200, `${longestTurnMs} ms of ${totalMs} ms`);
   await world.close(host);

@@ -1,17 +1,19 @@
 /** What a listing costs a leader with very many waiters. */
-import { encodeTemplate, type MatcherSpec, matching } from '@tuplet/proto';
+import { encodeTemplate, type MatcherSpec } from '@tuplet/proto';
 import test from 'ava';
 import type { LogIndex, SpaceId, TupleId } from '../../../../base/ids.ts';
 import { toByteString } from '../../../../schema/fields.ts';
 import type { AskWaiters } from '../../../../schema/gen/coordination.ts';
+import { ComparisonMeter } from '../../../partition/store/comparison-meter.ts';
+import { comparedBytes } from '../../../partition/store/test/testing-meter.ts';
 import type { LeaderContext } from '../../context/leader-context.ts';
-import type { Service } from '../../wait-queue/lane.ts';
 import { TransactionWaiter, type Waker } from '../../waiters/transaction-waiter.ts';
 import { WaiterListing } from '../waiter-listing.ts';
 
 const space = 1 as SpaceId;
 const many = 100_000;
 const sliceBytes = 64_000;
+const comparisons = new ComparisonMeter();
 
 /** A template with these values, and a minimum in its last field. */
 function wanting(values: readonly (string | number)[], least: number): string {
@@ -26,7 +28,7 @@ function job(id: number, template: string, takes: boolean): TransactionWaiter {
     ...{ priority: 0, sinceMs: id, serial: id, need: { template, count: 1, takes } },
     ...{ isSpread: false, group: 0, runMs: 0, waker: {} as Waker },
   };
-  return new TransactionWaiter(options, {} as Service, 0);
+  return new TransactionWaiter(options, { meter: comparisons } as never, 0);
 }
 
 function jobs(count: number, make: (id: number) => TransactionWaiter): TransactionWaiter[] {
@@ -37,16 +39,16 @@ function jobs(count: number, make: (id: number) => TransactionWaiter): Transacti
 function list(all: readonly TransactionWaiter[], question: Partial<AskWaiters> = {}) {
   const transactions = { all: () => all, get: (_: SpaceId, id: number) => all[id - 1] };
   const listing = new WaiterListing(
-    {} as LeaderContext,
+    { comparisons } as LeaderContext,
     { transactions, jobs: { isLoading: false }, takes: { all: () => [] } },
     space,
     { kind: 'waiters', template: undefined, job: undefined, limit: 100, ...question },
   );
   const slices: number[] = [];
   for (let isDone = false; !isDone; ) {
-    const before = matching.bytes;
+    const before = comparedBytes();
     isDone = listing.resume(sliceBytes);
-    slices.push(matching.bytes - before);
+    slices.push(comparedBytes() - before);
   }
   const bytesEach = slices.reduce((sum, bytes) => sum + bytes) / all.length;
   return { found: listing.found, sliceMax: Math.max(...slices), bytesEach };

@@ -1,9 +1,9 @@
 /** Returns the next jobs for a take whose template can match in queues. Valid until the next `apply`. */
 
-import { matching, type Template } from '@tuplet/proto';
+import type { Template } from '@tuplet/proto';
 import type { Query } from '../../../../schema/gen/coordination.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
-import { rowBytes, work } from '../comparison-budget.ts';
+import { rowBytes } from '../comparison-budget.ts';
 import { type Known, type RowFilter, Walk } from '../walk.ts';
 import type { Queue } from './queue.ts';
 import type { Plan, QueueContext, Queues } from './queues.ts';
@@ -101,7 +101,7 @@ export class QueueWalk {
       this.#awaitsUnread ||= isPartial && row === noRow;
       if (!isUsable) return noRow;
       this.lacksIndex = own?.isBroken === true;
-      this.#hasGivenUp = matching.bytes >= work.comparedEnd || this.lacksIndex;
+      this.#hasGivenUp = this.#context.state.tuples.comparisons.isSpent || this.lacksIndex;
       if (row === noRow || this.#hasGivenUp) return noRow;
       if (own === undefined && !this.matches(row)) {
         own = this.isCut ? undefined : queues.addIndex(queue, template, this.#rank);
@@ -109,7 +109,7 @@ export class QueueWalk {
         this.lacksIndex = this.#hasGivenUp && !this.isCut;
       } else if (filter(row)) return row;
       else {
-        matching.bytes += skipBytes;
+        this.#context.state.tuples.comparisons.add(skipBytes);
         queues.suppose(row, 'delayed');
       }
     }

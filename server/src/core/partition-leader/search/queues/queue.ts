@@ -266,7 +266,8 @@ export class Queue {
 
   /** `offsets` must have the fields of the tuple. */
   #weightOf(bytes: Uint8Array): number {
-    const name = this.#weights.size > 0 ? weightKeyOf(this.definition, bytes, offsets) : undefined;
+    if (this.#weights.size === 0) return 1;
+    const name = weightKeyOf(this.definition, bytes, offsets, this.#host.tuples.comparisons);
     return (name === undefined ? undefined : this.#weights.get(name)) ?? 1;
   }
 

@@ -83,7 +83,13 @@ export class QueuedDefinitions {
     if (!hasEvents || !state.readers.spaces.has(space)) return queued;
     const events =
       this.of(space).find(({ definition }) => definition === eventDefinition) ??
-      newDefined(space, eventDefinition, undefined, new RecentTakes());
+      newDefined(
+        space,
+        eventDefinition,
+        undefined,
+        new RecentTakes(),
+        this.#context.state.tuples.comparisons,
+      );
     return [...queued, events];
   }
 }

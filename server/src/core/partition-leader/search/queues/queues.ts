@@ -3,7 +3,7 @@
  * tuples and the leader's locks, so it needs no log entry. DESIGN.md describes how takes use it.
  */
 
-import { type CompiledPattern, FieldOffsets, matching, NumberMap, Template } from '@tuplet/proto';
+import { type CompiledPattern, FieldOffsets, NumberMap, Template } from '@tuplet/proto';
 import { assert } from '../../../../base/assert.ts';
 import { DeadlineHeap } from '../../../../base/deadline-heap.ts';
 import type { SpaceId, TimestampMs, TupleId } from '../../../../base/ids.ts';
@@ -11,6 +11,7 @@ import type { StateLimits } from '../../../../base/limits.ts';
 import { ByTag } from '../../../partition/grid/by-tag.ts';
 import { holdsBack, isLimit } from '../../../partition/grid/definition.ts';
 import type { Defined } from '../../../partition/grid/definitions.ts';
+import type { ComparisonMeter } from '../../../partition/store/comparison-meter.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import type { RowObserver } from '../../../partition/store/tuple-store.ts';
 import { rowBytes } from '../comparison-budget.ts';
@@ -89,8 +90,10 @@ export class Queues implements RowObserver {
   /** When rate limits have room again, by the hash of the key or the number of the queue. */
   readonly #times = new DeadlineHeap();
   readonly #timed = new NumberMap<readonly [Queue, number]>();
+  readonly #comparisons: ComparisonMeter;
 
   constructor(context: QueueContext) {
+    this.#comparisons = context.state.tuples.comparisons;
     this.#context = context;
     this.#definitions = new QueuedDefinitions(context);
     this.#host = {
@@ -258,7 +261,7 @@ export class Queues implements RowObserver {
     const index = new QueueIndex(queue.definition, this.#columns, state.tuples.rows);
     const added = new TemplateIndex(index, state.tuples, whole, rank);
     const walk = matcher.walk({ space, template: whole.ranked?.[rank] ?? whole });
-    const end = matching.bytes + limits.searchSliceRows * rowBytes;
+    const end = this.#comparisons.bytes + limits.searchSliceRows * rowBytes;
     for (let row = walk.next(undefined, end); row !== noRow; row = walk.next(undefined, end))
       queue.list(index, row);
     const others = this.of(space).flatMap(({ templates }) => templates);
@@ -403,14 +406,14 @@ export class Queues implements RowObserver {
     return queue;
   }
 
-  /** Reads the jobs of a space that have begun, until `matching` reaches `end`. Returns whether it has all. */
+  /** Reads the jobs of a space that have begun, until the meter reaches `end`. Returns whether it has all. */
   #countBegun(space: SpaceId, end: number): boolean {
     const begun = this.#uncounted.get(space);
     if (begun === undefined) return true;
     const { tuples } = this.#context.state;
     while (begun.length > 0) {
-      if (matching.bytes >= end) return false;
-      matching.bytes += addBytes;
+      if (this.#comparisons.bytes >= end) return false;
+      this.#comparisons.add(addBytes);
       const row = tuples.rowOf(begun.pop() as TupleId);
       if (row !== noRow) this.changed(row);
     }
@@ -429,12 +432,12 @@ export class Queues implements RowObserver {
   resume(bytesMax: number): void {
     const { rows } = this.#context.state.tuples;
     const [first] = this.#unread.keys();
-    let end = matching.bytes + bytesMax;
+    let end = this.#comparisons.bytes + bytesMax;
     for (const space of this.#unread.keys()) {
       if (!this.#countBegun(space, end)) continue;
       let row = this.#unread.get(space) ?? noRow;
-      for (; row !== noRow && matching.bytes < end; row = rows.next(row)) {
-        matching.bytes += addBytes;
+      for (; row !== noRow && this.#comparisons.bytes < end; row = rows.next(row)) {
+        this.#comparisons.add(addBytes);
         this.#unread.set(space, rows.next(row));
         // This frees what a closed queue has left.
         if (this.#columns.key(row) === undefined) this.#columns.forget(row);
@@ -447,11 +450,11 @@ export class Queues implements RowObserver {
       this.rebuilt.add(space);
     }
     const [firstIndexed] = this.#builds.values();
-    end = matching.bytes + bytesMax;
+    end = this.#comparisons.bytes + bytesMax;
     for (const [each, queue] of this.#builds) {
-      while (each.unread !== noRow && matching.bytes < end) {
+      while (each.unread !== noRow && this.#comparisons.bytes < end) {
         const row = each.unread;
-        matching.bytes += addBytes;
+        this.#comparisons.add(addBytes);
         each.unread = rows.next(row);
         if (this.#columns.key(row)?.queue === queue && each.wants(row)) queue.list(each.index, row);
       }

@@ -2,10 +2,9 @@
  * The jobs of a queue that match one template. A take needs this if the next job of the queue does not match,
  * for example because two kinds of workers share a limit.
  */
-import { compileTemplate, equalBytes, MATCHES, matching, type Template } from '@tuplet/proto';
+import { compileTemplate, equalBytes, MATCHES, type Template } from '@tuplet/proto';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import type { TupleStore } from '../../../partition/store/tuple-store.ts';
-import { work } from '../comparison-budget.ts';
 import type { Key } from './queue.ts';
 import type { QueueIndex } from './queue-index.ts';
 
@@ -70,8 +69,10 @@ export class TemplateIndex {
     this.#knownMatches.delete(row);
     if (known !== undefined) return known;
     const template = this.#whole.ranked?.[this.#rank] ?? this.#whole;
-    const hasTime = matching.bytes < work.comparedEnd;
-    const missed = hasTime ? this.#tuples.missedBy(template, row, 0, work.comparedEnd) : 0;
+    const hasTime = !this.#tuples.comparisons.isSpent;
+    const missed = hasTime
+      ? this.#tuples.missedBy(template, row, 0, this.#tuples.comparisons.end)
+      : 0;
     this.isBroken = missed !== MATCHES && missed < template.alternatives.length;
     return missed === MATCHES;
   }

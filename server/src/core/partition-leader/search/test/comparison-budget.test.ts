@@ -3,7 +3,6 @@
 import {
   FieldOffsets,
   type MatcherSpec,
-  matching,
   matchTuple,
   type Template,
   type Value,
@@ -11,6 +10,8 @@ import {
 import test from 'ava';
 import { limits, type StateLimits } from '../../../../base/limits.ts';
 import type { ToLeader } from '../../../../schema/gen/coordination.ts';
+import { ComparisonMeter } from '../../../partition/store/comparison-meter.ts';
+import { comparedBytes } from '../../../partition/store/test/testing-meter.ts';
 import { incrementing, putting, writing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
@@ -33,7 +34,6 @@ import {
   withSession,
   write,
 } from '../../test/testing-bed.ts';
-import { work } from '../comparison-budget.ts';
 
 /** A tuple with 20,000 values in nested lists. */
 function largeTuple(last: Value) {
@@ -53,15 +53,15 @@ function costly(value: Value, prefersFirst = false): Template {
 
 /** Bytes that some work compares. */
 function costOf(run: () => void): number {
-  const { bytes } = matching;
+  const bytes = comparedBytes();
   run();
-  return matching.bytes - bytes;
+  return comparedBytes() - bytes;
 }
 
 /** What it costs to compare one tuple, in bytes. */
 const costOfOne = costOf(() => {
   const { bytes } = largeTuple('x');
-  matchTuple(costly('x'), bytes, new FieldOffsets().scan(bytes));
+  matchTuple(costly('x'), bytes, new FieldOffsets().scan(bytes), new ComparisonMeter());
 });
 /**
  * No message, entry or flush may cost more: the limit and a slice of a search. Each of them can end
@@ -345,7 +345,7 @@ test('large answers leave time to compare tuples with waiting takes [3.26]', (t)
   put(group, ...Array.from({ length: 1_000 }, (_, at) => newTuple('row', at)));
   group.receive(3, read(1, rows, { query: query(rows, { max: 500 }) }));
   t.is(group.take('found').length, 1);
-  t.true(matching.bytes < work.comparedEnd);
+  t.false(group.state.tuples.comparisons.isSpent);
 });
 
 test('waiting calls find values of any length', (t) => {

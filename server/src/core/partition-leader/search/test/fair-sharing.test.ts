@@ -1,9 +1,10 @@
-import { decodeTuple, matching, type Template, type Value } from '@tuplet/proto';
+import { decodeTuple, type Template, type Value } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
 import { idIn, type SessionId, type TupleId } from '../../../../base/ids.ts';
 import type { Definition } from '../../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../../schema/gen/results.ts';
+import { comparedBytes } from '../../../partition/store/test/testing-meter.ts';
 import { committing, incrementing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
@@ -240,12 +241,12 @@ test('a backlog is sorted in slices, and takes continue meanwhile [7.12]', (t) =
   const bed = new Bed();
   bed.add('a', 30_000);
   bed.add('b');
-  const before = matching.bytes;
+  const before = comparedBytes();
   bed.group.elect();
   bed.isPatient = false;
   bed.group.leader?.flush();
   t.is(bed.run(1), 'a');
-  t.true(matching.bytes - before < 15_000 * 64, `${matching.bytes - before} bytes`);
+  t.true(comparedBytes() - before < 15_000 * 64, `${comparedBytes() - before} bytes`);
   while (bed.group.leader?.hasSlices) bed.group.leader.flush();
   t.is(bed.run(1), 'b');
 });

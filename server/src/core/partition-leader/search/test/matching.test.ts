@@ -1,9 +1,10 @@
-import { FieldOffsets, fieldPaths, matchTuple, type Value } from '@tuplet/proto';
+import { FieldOffsets, fieldPaths, matchTuple, noMeter, type Value } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
 import type { TupleId } from '../../../../base/ids.ts';
 import { limits } from '../../../../base/limits.ts';
 import type { Query } from '../../../../schema/gen/coordination.ts';
+import { ComparisonMeter } from '../../../partition/store/comparison-meter.ts';
 import type { Row } from '../../../partition/store/rows.ts';
 import { TupleIndex } from '../../../partition/store/tuple-index.ts';
 import type { TupleStore } from '../../../partition/store/tuple-store.ts';
@@ -26,8 +27,9 @@ import {
   union,
   withSession,
 } from '../../test/testing-bed.ts';
-import { beginWork } from '../comparison-budget.ts';
 import { type Waiting, WaitingIndex } from '../waiting-index.ts';
+
+const comparisons = new ComparisonMeter();
 
 const offsets = new FieldOffsets();
 
@@ -37,7 +39,8 @@ function agrees(group: TestingPartition, matching: ReturnType<typeof template>):
   const expected: TupleId[] = [];
   for (let row = state.tuples.oldestReady(testSpace); row >= 0; row = state.tuples.nextReady(row)) {
     const bytes = state.tuples.bytesOf(row);
-    if (matchTuple(matching, bytes, offsets.scan(bytes))) expected.push(state.tuples.idOf(row));
+    if (matchTuple(matching, bytes, offsets.scan(bytes), noMeter))
+      expected.push(state.tuples.idOf(row));
   }
   const wanted = { query: query(matching, { max: 1_000 }), waitEnded: true };
   group.receive(5, read(77, matching, wanted));
@@ -215,7 +218,7 @@ test('calls that reach a new leader through several gateways are sorted in a few
       });
     }
   }
-  const index = new WaitingIndex<Standing>(() => undefined);
+  const index = new WaitingIndex<Standing>(() => undefined, comparisons);
   const [gateways, batch, batches] = [3, 1_000, 2];
   const standing: Standing[] = [];
   for (let from = 0; from < batch * batches; from += batch) {
@@ -238,7 +241,7 @@ test('calls that reach a new leader through several gateways are sorted in a few
   t.true(looks < standing.length * 60, `${looks} looks for ${standing.length}`);
   const { bytes } = newTuple('job');
   for (const next of standing.sort((a, b) => a.sinceMs - b.sinceMs)) {
-    beginWork(limits);
+    comparisons.beginWork(limits.comparedBytesMax);
     const first = index.first(testSpace, bytes, offsets.scan(bytes), () => true);
     if (first !== next) t.fail(`${first?.serial} stands where ${next.serial} should`);
     index.remove(next);
@@ -248,7 +251,7 @@ test('calls that reach a new leader through several gateways are sorted in a few
 test('a tuple finds the matching waiter that came first, and all matching ones [3.26]', (t) => {
   for (let seed = 1; seed <= 40; seed += 1) {
     const prng = new Prng(seed, 'waiting');
-    const index = new WaitingIndex<Standing>(() => undefined);
+    const index = new WaitingIndex<Standing>(() => undefined, comparisons);
     const standing = new Set<Standing>();
     for (let step = 0; step < 150; step += 1) {
       if (prng.chance(2, 3)) {
@@ -262,9 +265,9 @@ test('a tuple finds the matching waiter that came first, and all matching ones [
       }
       const { bytes } = newTuple(...randomTuple(prng));
       const expected = [...standing]
-        .filter((each) => matchTuple(each.query.template, bytes, offsets.scan(bytes)))
+        .filter((each) => matchTuple(each.query.template, bytes, offsets.scan(bytes), noMeter))
         .sort((a, b) => a.sinceMs - b.sinceMs || a.serial - b.serial);
-      beginWork(limits);
+      comparisons.beginWork(limits.comparedBytesMax);
       const found = index.first(testSpace, bytes, offsets.scan(bytes), () => true);
       const all = index.all(testSpace, bytes, offsets.scan(bytes));
       if (
@@ -281,7 +284,7 @@ test('a tuple finds the matching waiter that came first, and all matching ones [
 });
 
 test('a template shared by many waiters is compared with a tuple once', (t) => {
-  const index = new WaitingIndex<Standing>(() => undefined);
+  const index = new WaitingIndex<Standing>(() => undefined, comparisons);
   const not = { kind: 'negation', matcher: { kind: 'actual', value: 'done' } } as const;
   const source = template('job', not);
   let looks = 0;
@@ -298,7 +301,7 @@ test('a template shared by many waiters is compared with a tuple once', (t) => {
   for (const each of [other, ...standing]) index.add(each);
   const first = (...fields: Value[]): Standing | undefined => {
     const { bytes } = newTuple(...fields);
-    beginWork(limits);
+    comparisons.beginWork(limits.comparedBytesMax);
     return index.first(testSpace, bytes, offsets.scan(bytes), () => true);
   };
   for (let tuple = 1; tuple <= 3; tuple += 1) {
@@ -325,7 +328,7 @@ test('ranges over ints, floats, strings and timestamps find their waiters, inclu
     'b',
     '',
   ];
-  const index = new WaitingIndex<Standing>(() => undefined);
+  const index = new WaitingIndex<Standing>(() => undefined, comparisons);
   const standing: Standing[] = [];
   const bounds = [
     ...values.filter((each) => typeof each === 'number' && !Number.isNaN(each)),
@@ -345,9 +348,9 @@ test('ranges over ints, floats, strings and timestamps find their waiters, inclu
   for (const value of values) {
     const { bytes } = newTuple('r', value);
     const expected = standing.filter((each) =>
-      matchTuple(each.query.template, bytes, offsets.scan(bytes)),
+      matchTuple(each.query.template, bytes, offsets.scan(bytes), noMeter),
     );
-    beginWork(limits);
+    comparisons.beginWork(limits.comparedBytesMax);
     t.is(index.all(testSpace, bytes, offsets.scan(bytes)).length, expected.length, String(value));
   }
 });

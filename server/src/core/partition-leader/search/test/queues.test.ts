@@ -1,6 +1,13 @@
 /** Compares the queues of a leader with a plain model that reads all tuples for each decision. */
 
-import { decodeTuple, FieldOffsets, type FieldPath, fieldPaths, matchTuple } from '@tuplet/proto';
+import {
+  decodeTuple,
+  FieldOffsets,
+  type FieldPath,
+  fieldPaths,
+  matchTuple,
+  noMeter,
+} from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
 import { present } from '../../../../base/assert.ts';
@@ -156,7 +163,7 @@ class Model {
     return jobs.filter(
       (job) =>
         job.state === 'ready' &&
-        matchTuple(wanted, job.bytes, offsets.scan(job.bytes)) &&
+        matchTuple(wanted, job.bytes, offsets.scan(job.bytes), noMeter) &&
         isNext(job) &&
         this.#hasRoom(jobs, job.key, 1),
     );

@@ -2,8 +2,8 @@ import {
   FieldOffsets,
   type FieldPath,
   fieldPaths,
-  matching,
   matchTuple,
+  noMeter,
   parseFieldPath,
   type Template,
 } from '@tuplet/proto';
@@ -20,6 +20,7 @@ import type { StateLimits } from '../../../../base/limits.ts';
 import type { Read } from '../../../../schema/gen/coordination.ts';
 import type { NewTuple } from '../../../../schema/gen/log.ts';
 import { levels } from '../../../../schema/levels.ts';
+import { comparedBytes } from '../../../partition/store/test/testing-meter.ts';
 import { incrementing } from '../../../partition/test/testing-changes.ts';
 import {
   any,
@@ -52,7 +53,8 @@ function visibleMatches({ state }: TestingPartition, matching: Template | undefi
   for (let row = state.tuples.oldestReady(testSpace); row >= 0; row = state.tuples.nextReady(row)) {
     if (!state.tuples.rows.visible(row, state.timestampMs)) continue;
     const bytes = state.tuples.bytesOf(row);
-    if (matching !== undefined && !matchTuple(matching, bytes, offsets.scan(bytes))) continue;
+    if (matching !== undefined && !matchTuple(matching, bytes, offsets.scan(bytes), noMeter))
+      continue;
     ids.push(state.tuples.idOf(row));
   }
   return ids;
@@ -266,10 +268,10 @@ function turnsUntil(group: TestingPartition, kind: 'counted' | 'found' | 'nothin
 test('no turn scans more rows than a slice, and additional turns follow until all calls are done', (t) => {
   const group = newGroup(1, { searchSliceRows: 10, tupleIndexRowsMin: 1_000 });
   put(group, ...Array.from({ length: 100 }, (_, value) => newTuple('job', value)));
-  let { bytes } = matching;
+  let bytes = comparedBytes();
   const scanned = (): number => {
-    const rows = (matching.bytes - bytes) / rowBytes;
-    bytes = matching.bytes;
+    const rows = (comparedBytes() - bytes) / rowBytes;
+    bytes = comparedBytes();
     return rows;
   };
   count(group, 1, upTo(60));
@@ -296,11 +298,11 @@ test('a sorted read looks only at the range of its field [3.42]', (t) => {
   for (const isDescending of [false, true]) {
     const order = { field: fieldPaths[2] as FieldPath, isDescending };
     const search = (): { found: unknown; bytes: number } => {
-      const before = matching.bytes;
+      const before = comparedBytes();
       group.receive(3, read(1, wanted, { query: query(wanted, { max: 10, order }) }));
       while (group.leader?.hasSlices === true) group.leader.flush();
       const found = group.take('found')[0]?.tuples.map(({ id }) => id);
-      return { found, bytes: matching.bytes - before };
+      return { found, bytes: comparedBytes() - before };
     };
     // The first search builds the index.
     search();

@@ -1,13 +1,6 @@
 /** Transactions between the leaders of two partitions, with each message under the control of the test. */
 
-import {
-  decodeTuple,
-  encodeTuple,
-  fieldPaths,
-  matching,
-  type Template,
-  type Value,
-} from '@tuplet/proto';
+import { decodeTuple, encodeTuple, fieldPaths, type Template, type Value } from '@tuplet/proto';
 import test from 'ava';
 import { present } from '../../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../../base/ids.ts';
@@ -17,6 +10,7 @@ import type { Query, Reading, RequestedPart } from '../../../../schema/gen/coord
 import type { Command, Need, Place, ReadId } from '../../../../schema/gen/log.ts';
 import type { Merge } from '../../../../schema/gen/map.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
+import { comparedBytes } from '../../../partition/store/test/testing-meter.ts';
 import {
   deleting,
   deletion,
@@ -798,9 +792,9 @@ function counted(group: TestingPartition, wanted: Template, more: Partial<Readin
 
 /** How many bytes the leaders compare meanwhile. */
 function comparedBy(run: () => void): number {
-  const before = matching.bytes;
+  const before = comparedBytes();
   run();
-  return matching.bytes - before;
+  return comparedBytes() - before;
 }
 
 /** Each of these templates reads the whole list of this tuple, and does not match. */

@@ -1,12 +1,12 @@
 /** Checks that a waiting read gets a tuple that is gone before the leader has time to compare them. */
 
-import { decodeTuple, matching, type Template } from '@tuplet/proto';
+import { decodeTuple, type Template } from '@tuplet/proto';
 import test from 'ava';
 import { assert } from '../../../../base/assert.ts';
 import { addressOf } from '../../../../base/file-address.ts';
 import type { NewTuple } from '../../../../schema/gen/log.ts';
+import { comparedBytes } from '../../../partition/store/test/testing-meter.ts';
 import { deleting, putting } from '../../../partition/test/testing-changes.ts';
-import { beginWork } from '../../search/comparison-budget.ts';
 import {
   any,
   define,
@@ -56,7 +56,7 @@ function apply(group: TestingPartition, ...tuples: readonly NewTuple[]): void {
 function applyPending(group: TestingPartition): void {
   for (let next = group.pending.shift(); next !== undefined; next = group.pending.shift()) {
     const { index, entry, settle } = next;
-    beginWork(group.state.limits);
+    group.state.tuples.comparisons.beginWork(group.state.limits.comparedBytesMax);
     const outcome = group.state.apply(index, entry);
     group.leader?.applied(index, { command: entry.command, settle }, outcome);
   }
@@ -189,7 +189,7 @@ test('a read gets a tuple from a file that becomes ready and is taken at once [3
   const address = addressOf({ file: 1, offset: 0, length: 10, checksum: 0 });
   for (const id of ids.slice(-1)) tuples.moveOut(tuples.rowOf(id), address);
   Object.assign(files, { read: () => large.bytes });
-  beginWork(group.state.limits);
+  group.state.tuples.comparisons.beginWork(group.state.limits.comparedBytesMax);
   for (const id of ids) tuples.setState(tuples.rowOf(id), 'ready', group.timestampMs);
   for (const id of ids) tuples.remove(tuples.rowOf(id));
   t.is(found(group).length, 1);
@@ -202,9 +202,9 @@ test('skipped tuples are compared a few per turn, and only if they are gone [2.1
     if (isTaken) takeNow(group, template('reading', any, any), readings.length);
     const turns: number[] = [];
     while (group.leader?.hasSlices === true) {
-      const { bytes } = matching;
+      const bytes = comparedBytes();
       group.commit();
-      turns.push(matching.bytes - bytes);
+      turns.push(comparedBytes() - bytes);
     }
     t.true(Math.max(...turns) < 2 * limits.comparedBytesMax, `${Math.max(...turns)}`);
     return turns.reduce((sum, each) => sum + each);

@@ -1,5 +1,12 @@
 /** Takes that need several turns, while tuples, claims and definitions change between these turns. */
-import { decodeTuple, FieldOffsets, type FieldPath, fieldPaths, matchTuple } from '@tuplet/proto';
+import {
+  decodeTuple,
+  FieldOffsets,
+  type FieldPath,
+  fieldPaths,
+  matchTuple,
+  noMeter,
+} from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
 import type { LogIndex, SpaceId, TupleId } from '../../../../base/ids.ts';
@@ -102,7 +109,9 @@ class Trial {
     const { priority, isOrdered, perKey, total } = this.#definition;
     const all = this.#stored();
     const rankOf = ({ bytes }: Stored): number =>
-      (wanted.ranked ?? [wanted]).findIndex((each) => matchTuple(each, bytes, offsets.scan(bytes)));
+      (wanted.ranked ?? [wanted]).findIndex((each) =>
+        matchTuple(each, bytes, offsets.scan(bytes), noMeter),
+      );
     const urgency = ({ key, place }: Stored): number => (priority && key !== undefined ? place : 0);
     const free = all
       .filter((each) => !each.isClaimed && !this.#locked.includes(each.id) && rankOf(each) >= 0)

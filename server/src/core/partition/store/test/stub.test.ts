@@ -6,6 +6,7 @@ import {
   Kind,
   type MatcherSpec,
   matchTuple,
+  noMeter,
   Template,
   Timestamp,
   type Value,
@@ -24,7 +25,7 @@ function templateOf(matchers: readonly MatcherSpec[], rest = false): Template {
 
 function verdictOf(template: Template, tuple: Uint8Array): boolean | undefined {
   const stub = stubOf(tuple);
-  return matchStub(template, stub, offsets.scan(stub));
+  return matchStub(template, stub, offsets.scan(stub), noMeter);
 }
 
 function randomValue(random: Prng, depth = 0): Value {
@@ -84,7 +85,7 @@ test('a stub never contradicts its tuple, and is never too large [4.1]', (t) => 
     const template = templateOf(matchers, random.chance(1, 2));
     const verdict = verdictOf(template, tuple);
     counts.set(verdict, (counts.get(verdict) ?? 0) + 1);
-    const isMatch = matchTuple(template, tuple, offsets.scan(tuple));
+    const isMatch = matchTuple(template, tuple, offsets.scan(tuple), noMeter);
     if (verdict === !isMatch || stubOf(tuple).length > stubBytesMax) t.fail(`round ${round}`);
   }
   t.true([true, false, undefined].every((verdict) => (counts.get(verdict) ?? 0) > 200));

@@ -1,11 +1,11 @@
-import { Writer } from '@tuplet/proto';
+import { noMeter, Writer } from '@tuplet/proto';
 import test from 'ava';
 import { hashKeys } from '../tuple-index.ts';
 
 function hashOf(key: number, salt: number): number {
   const writer = new Writer();
   writer.raw(new TextEncoder().encode(`customer ${key}`));
-  return hashKeys(writer, salt);
+  return hashKeys(writer, salt, noMeter);
 }
 
 test('keys that collide with one salt do not collide with another', (t) => {

@@ -1,10 +1,11 @@
-import { encodeTemplate, Kind, matching, type Value } from '@tuplet/proto';
+import { encodeTemplate, Kind, type Value } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
 import { ownEventSources } from '../../../../../sim/own-event-sources.ts';
 import { HandClock, RouterBench, template, tuple } from '../../../../../test/router/bench.ts';
 import type { LogIndex, PartitionId, Slot, SpaceId, TimestampMs } from '../../../../base/ids.ts';
 import { limits, notifyEventsMax } from '../../../../base/limits.ts';
 import { PartitionState } from '../../../../core/partition/partition-state.ts';
+import { comparedBytes } from '../../../../core/partition/store/test/testing-meter.ts';
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
 import { levels } from '../../../../schema/levels.ts';
 import type { EventSources } from '../../../network/event-sources/event-sources.ts';
@@ -208,10 +209,10 @@ test('a stream stops earlier if its template compares much data', (t) => {
   const list = [...Array.from({ length: 1_000 }, () => 'x'), 1];
   for (let each = 0; each < 100; each += 1) bench.write(1, 1, list);
   for (let pulls = 0; pulls < 3; pulls += 1) {
-    const { bytes } = matching;
+    const bytes = comparedBytes();
     t.is(pull(stream), undefined);
     t.true(stream.hasMore);
-    t.true(matching.bytes - bytes < 1_000_000, `${matching.bytes - bytes} bytes`);
+    t.true(comparedBytes() - bytes < 1_000_000, `${comparedBytes() - bytes} bytes`);
   }
 });
 

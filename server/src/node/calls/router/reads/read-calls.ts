@@ -1,6 +1,14 @@
 /** Reads and counts in one or more partitions, and decides when their answers are complete. */
 
-import { encodeValue, FieldOffsets, locate, located, manyMax, StoredTag } from '@tuplet/proto';
+import {
+  encodeValue,
+  FieldOffsets,
+  locate,
+  located,
+  manyMax,
+  noMeter,
+  StoredTag,
+} from '@tuplet/proto';
 import type { CallId, PartitionId, TupleId } from '../../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../../base/limits.ts';
 import { ExactSum } from '../../../../base/sum.ts';
@@ -214,7 +222,10 @@ export class ReadCall extends SearchCall {
 
   #positionOf({ id, bytes }: StoredTuple): Position {
     const { order } = this.query;
-    return { id, key: order === undefined ? noKey : sortKey(order, bytes, offsets.scan(bytes)) };
+    return {
+      id,
+      key: order === undefined ? noKey : sortKey(order, bytes, offsets.scan(bytes), noMeter),
+    };
   }
 
   #answer(): Answer {
@@ -222,7 +233,8 @@ export class ReadCall extends SearchCall {
     const { max, order } = this.query;
     const last = tuples.at(-1);
     if (this.#returns === 'value') {
-      const isThere = last && order && locate(order.field, last.bytes, offsets.scan(last.bytes));
+      const isThere =
+        last && order && locate(order.field, last.bytes, offsets.scan(last.bytes), noMeter);
       const value = isThere ? last.bytes.slice(located.start, located.end) : undefined;
       return { kind: 'aggregated', value: value?.[0] === StoredTag.NULL ? undefined : value };
     }

@@ -68,10 +68,14 @@ class Bench {
     const { clock } = this;
     for (const [node, holder] of [[one, this.own] as const, ...this.others]) {
       const say = (to: NodeId, item: CoordinationItem): void => this.#deliver(node, to, item);
-      const ages = { keepsUp: () => holder.keepsUp, ageMs: () => 0 };
+      const keepsUp = () => holder.keepsUp;
       // None of these replicas leads.
       const readIndex: EventsSources['readRevision'] = (_, answer) => answer(undefined);
-      const answers = peerHandlers({ clock, host: { ...holder.host, readIndex }, ages } as never);
+      const answers = peerHandlers({
+        clock,
+        host: { ...holder.host, readIndex },
+        keepsUp,
+      } as never);
       const isLinked = (to: NodeId): boolean => this.#linked.has(to);
       this.#rpc.set(node, new PeerRpc({ self: node, clock, answers, isLinked, say }));
     }

@@ -1,10 +1,11 @@
 /** Large tuples in files, on simulated disks. */
 
-import { decodeValue, FieldOffsets, fieldPaths, matching } from '@tuplet/proto';
+import { decodeValue, FieldOffsets, fieldPaths } from '@tuplet/proto';
 import test from 'ava';
 import { HostCluster } from '../../../../../sim/host-cluster.ts';
 import { defaultSpace, HostWorld, operationOf } from '../../../../../sim/host-world.ts';
 import type { ClusterNode } from '../../../../../sim/partition/cluster-node.ts';
+import { comparedBytes } from '../../../../core/partition/store/test/testing-meter.ts';
 import { deletion } from '../../../../core/partition/test/testing-changes.ts';
 import {
   backlog,
@@ -57,13 +58,13 @@ test('reading a field from a file counts as work, so that a search pauses in tim
   const { world, host } = await backlog(2);
   const { tuples } = host.stateOfPartition(p1);
   const workFor = (field: number): number => {
-    const before = matching.bytes;
+    const before = comparedBytes();
     tuples.scanWith(
       tuples.oldest(defaultSpace),
       fieldPaths.slice(field, field + 1),
       new FieldOffsets(),
     );
-    return matching.bytes - before;
+    return comparedBytes() - before;
   };
   t.is(workFor(1), 0);
   t.true(workFor(2) > tupleBytes);

@@ -1,0 +1,62 @@
+/**
+ * Counts the bytes that a replica compares, and says when its current piece of work must end. It replaces a clock,
+ * so that the same messages lead to the same decisions. Each `TupleStore` owns one.
+ */
+import type { Meter } from '@tuplet/proto';
+
+/** The most that transactions compare with their locks in one piece of work, in bytes. Replicas must agree on it. */
+const lockBytesMax = 4_194_304;
+
+/** What is left to compare with locks, in bytes. */
+export class LockBudget {
+  bytesLeft: number = lockBytesMax;
+}
+
+export class ComparisonMeter implements Meter {
+  #bytes = 0;
+  #piece = 0;
+  #end = Number.POSITIVE_INFINITY;
+  /** For a leader's current piece of work, which can ask about thousands of tuples. A log entry has its own budget. */
+  readonly lockBudget: LockBudget = new LockBudget();
+
+  /** All bytes so far. Compare it before and after. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** When `bytes` reaches this, the current piece of work must compare no more tuples. */
+  get end(): number {
+    return this.#end;
+  }
+
+  /** The number of the current piece of work. */
+  get piece(): number {
+    return this.#piece;
+  }
+
+  get isSpent(): boolean {
+    return this.#bytes >= this.#end;
+  }
+
+  /** Begins a piece of work, such as a message or a log entry. Other groups work between two pieces. */
+  beginWork(bytesMax: number): void {
+    this.#piece += 1;
+    this.#end = this.#bytes + bytesMax;
+    this.lockBudget.bytesLeft = lockBytesMax;
+  }
+
+  add(bytes: number): void {
+    this.#bytes += bytes;
+  }
+
+  /** Counts work that makes loops pause, but leaves the current piece of work as much to compare as before. */
+  addOutsideLimit(bytes: number): void {
+    this.#bytes += bytes;
+    this.#end += bytes;
+  }
+
+  /** Takes back work that has a limit of its own. */
+  refund(bytes: number): void {
+    this.#bytes -= bytes;
+  }
+}
