@@ -558,7 +558,7 @@ function keyHash() {
     const hasher = new proto.KeyHasher(key.map(proto.parseFieldPath));
     return tuples.map((tuple) => {
       const encoded = proto.encodeTuple(tuple);
-      const hash = hasher.hashTuple(encoded, new proto.FieldOffsets().scan(encoded));
+      const hash = hasher.hashTuple(encoded, new proto.FieldOffsets().scan(encoded), proto.noMeter);
       return { key, tuple: tupleToJson(tuple), hash };
     });
   });

@@ -397,6 +397,30 @@ async def test_unknown_and_missing_keys_stay_with_their_element(space, arrange, 
         assert await space.get("cart", 1) == ("cart", 1, [lines[name] for name in names])
 
 
+async def test_unknown_keys_follow_a_float_that_was_stored_as_an_int(space):
+    Offer = create_model("Offer", price=float)
+    by_price = AfterValidator(lambda offers: sorted(offers, key=lambda offer: offer.price))
+    Sale = create_model("Sale", id=int, offers=Annotated[list[Offer], by_price])
+    await space.define(Sale, key="id", unique=True)
+    offers = [{"price": 20, "by": "bob"}, {"price": 9.5, "by": "ann"}]
+    await space.put(("sale", 1, offers))
+    await space.put(await space.get(Sale, 1))
+    assert await space.get("sale", 1) == ("sale", 1, offers[::-1])
+
+
+async def test_no_hidden_attribute_becomes_an_extra_field(space):
+    class Open(BaseModel, extra="allow", validate_assignment=True):
+        city: str
+        note: str | None = None
+
+    Visit = create_model("Visit", place=Open)
+    await space.define(Visit)
+    await space.write(("visit", {"city": "Bonn"}))
+    visit = await space.read(where(Visit))
+    visit.place.city = "Bern"
+    assert visit.model_dump() == {"place": {"city": "Bern", "note": None}}
+
+
 async def test_a_migration_drops_only_its_own_key(space):
     Cart = create_model("Cart", id=int, line=Line)
     await space.define(Cart, key="id", unique=True)

@@ -6,8 +6,7 @@ Pydantic is no dependency: a program with a model has already imported it.
 from __future__ import annotations
 
 import sys
-from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from datetime import date, datetime, timezone
 from decimal import Decimal
 from enum import Enum
@@ -16,6 +15,7 @@ from typing import Annotated, Any, get_args, get_origin
 from uuid import UUID
 
 from ._contract import TupletError
+from ._list_sources import sources_of
 
 STORED_AS_STRING = (UUID, Decimal, date)
 """The types that a model stores as strings."""
@@ -85,11 +85,18 @@ def validated(cls: Any, values: dict[str, Any]) -> Any:
     return model
 
 
+def remember(model: Any, name: str, value: Any) -> None:
+    """Sets a hidden attribute, unless the next assignment would turn it into an extra field."""
+    config = model.model_config
+    if not (config.get("extra") == "allow" and config.get("validate_assignment")):
+        vars(model)[name] = value
+
+
 def _keep_unknown(value: Any, stored: Any, owner: type) -> None:
     """Lets each nested model carry the stored keys that it lacks. A newer program may have added them."""
     if isinstance(value, (list, tuple)) and isinstance(stored, list):
         if not all(isinstance(each, _SCALARS) for each in value):
-            for each, source in zip(value, _sources(stored, dumped(value))):
+            for each, source in zip(value, sources_of(stored, dumped(value))):
                 _keep_unknown(each, source, owner)
     elif isinstance(stored, dict) and (isinstance(value, dict) or is_model(type(value))):
         known = value if isinstance(value, dict) else _entries(value)
@@ -100,45 +107,7 @@ def _keep_unknown(value: Any, stored: Any, owner: type) -> None:
             if unknown := {key: each for key, each in stored.items() if key not in known}:
                 vars(value)[_UNKNOWN] = {owner: unknown}
             if absent := [key for key in known if key not in stored and known[key] is None]:
-                vars(value)[_ABSENT] = absent
-
-
-def _sources(stored: Sequence[Any], output: Sequence[Any]) -> Sequence[Any]:
-    """The stored element for each element of the output.
-
-    A validator can sort or filter a list, so elements are recognized by the values that it has left
-    alone. Equal ones keep their order.
-    """
-    if stored == output:
-        return stored
-    before, after = ([set(_leaves(each)) for each in elements] for elements in (stored, output))
-    counts = Counter(leaf for leaves in after for leaf in leaves)
-    added = counts - Counter(leaf for leaves in before for leaf in leaves)
-    unchanged = {path for path, _ in counts} - {path for path, _ in added}
-    sources: dict[int, Any] = {}
-    unused = dict(enumerate(before))
-
-    def match_by(paths: set[str]) -> None:
-        queues: defaultdict[object, deque[int]] = defaultdict(deque)
-        for at, leaves in unused.items():
-            queues[frozenset(x for x in leaves if x[0] in paths)].append(at)
-        for at, leaves in enumerate(after):
-            if at not in sources and (queue := queues[frozenset(x for x in leaves if x[0] in paths)]):
-                sources[at] = stored[queue[0]]
-                del unused[queue.popleft()]
-
-    match_by(unchanged)
-    # A default can look like the value of an element that was filtered out.
-    match_by(unchanged.intersection(*({path for path, _ in leaves} for leaves in unused.values())))
-    return [sources.get(at) for at in range(len(output))]
-
-
-def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, str]]:
-    if isinstance(value, (dict, list)):
-        for key, each in value.items() if isinstance(value, dict) else enumerate(value):
-            yield from _leaves(each, f"{path}.{key}")
-    else:
-        yield path, str(value)
+                remember(value, _ABSENT, absent)
 
 
 def stored_model(model: Any) -> dict[str, Any]:
@@ -179,7 +148,7 @@ def _checked_dump(value: Any, owner: type, check: Callable[[Any], None]) -> Any:
     """Leaves out unknown keys that a validator has migrated. They would overwrite their successors."""
     keys: set[str] = set()
 
-    def remember(key: str) -> bool:
+    def collect(key: str) -> bool:
         keys.add(key)
         return True
 
@@ -190,7 +159,7 @@ def _checked_dump(value: Any, owner: type, check: Callable[[Any], None]) -> Any:
             return False
         return True
 
-    whole = dumped(value, owner, remember)
+    whole = dumped(value, owner, collect)
     if keys and passes(whole):
         return whole
     harmless = {key for key in keys if passes(dumped(value, owner, key.__eq__))}

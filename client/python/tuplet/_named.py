@@ -14,7 +14,7 @@ from typing_extensions import TypeVar
 
 from ._contract import TupletError
 from ._kinds import check_condition
-from ._models import dumped, is_decimal, is_model, stored_field, stored_model, validated
+from ._models import dumped, is_decimal, is_model, remember, stored_field, stored_model, validated
 
 T = TypeVar("T", default=Any)
 """The class of a tuple. Any for a plain one."""
@@ -189,7 +189,8 @@ def instance_of(cls: type, values: dict[str, Any], newer: tuple[Any, ...], store
         error.tuple = stored
         raise
     # `model_copy` keeps these attributes, and `==` ignores them.
-    vars(model)["_tuplet_read"] = values
+    if dumped(model, cls) != values:
+        remember(model, "_tuplet_read", values)  # See `step_values`.
     if newer:
         vars(model)["_tuplet_newer"] = newer
     return model

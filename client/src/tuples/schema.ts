@@ -1,5 +1,6 @@
 /** Checks the values of a named field with a validator such as Zod, Valibot or ArkType. */
 import { isDeepStrictEqual } from 'node:util';
+import { isDate } from 'node:util/types';
 import { decodeValue, type KindName, listedValuesMax, Timestamp } from '@tuplet/proto';
 import { errorFor, messageOf, type TupletError } from '../base/error.ts';
 import { hideUnknown, passUnknown, restoreUnknown, withoutUnknown } from './unknown-entries.ts';
@@ -140,15 +141,19 @@ export class FieldSchema {
   /** Null and undefined can stand for each other, but only if the schema then returns one of them. */
   #validateGiven(value: unknown): Result {
     const result = this.#run(value);
-    if ((value ?? null) !== null || result.issues === undefined) return result;
+    if ((value ?? null) !== null || isEmpty(result)) return result;
+    // A default.
+    if (value === undefined && result.issues === undefined) return result;
     const other = this.#run(value === null ? undefined : null);
     return isEmpty(other) ? other : result;
   }
 
-  /** A tuple stores a missing value as null. So null can get a default, but no schema must coerce it into 0 or 1970. */
+  /** A tuple stores a missing value as null, so null can get a default. */
   #validateStored(value: unknown): Result {
     const result = this.#run(value);
-    return value !== null || isEmpty(result) ? result : this.#run(undefined);
+    if (value !== null || isEmpty(result)) return result;
+    const missing = this.#run(undefined);
+    return missing.issues === undefined ? missing : result;
   }
 
   /** A value as the schema gets it after it was stored. */
@@ -174,8 +179,7 @@ export class FieldSchema {
         issues: [{ message: 'the schema threw, or is asynchronous; use a synchronous one' }],
       };
     }
-    // Zod coerces a missing string into this text, which it would reject in an object.
-    const isCoerced = value === undefined && !result.issues && result.value === 'undefined';
+    const isCoerced = !result.issues && isCoercedFrom(value, result.value);
     return isCoerced ? { issues: [{ message: 'it is missing' }] } : result;
   }
 
@@ -187,6 +191,12 @@ export class FieldSchema {
     const text = `field ${field} of tag ${this.#tag} ${problem}: ${message}`;
     return errorFor('FIELD_MISMATCH', text, { field, cause: { issues, value } });
   }
+}
+
+/** Whether the output is what `String` or `Date` make of a missing value. No schema means to store that. */
+function isCoercedFrom(value: unknown, output: unknown): boolean {
+  if (value === null && isDate(output)) return output.getTime() === 0;
+  return (value ?? null) === null && output === String(value);
 }
 
 function isEmpty(result: Result): boolean {

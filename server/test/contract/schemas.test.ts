@@ -327,3 +327,75 @@ testWithSpace(
     ]);
   },
 );
+
+const mails = z.array(z.object({ to: z.string().toLowerCase() }));
+const amounts = z.array(z.object({ sku: z.string(), n: z.int().default(1) }));
+const media = z.array(
+  z.discriminatedUnion('is', [
+    z.object({ is: z.literal('image'), caption: z.string() }),
+    z.object({ is: z.literal('video') }),
+  ]),
+);
+/** A schema, the stored list, the elements that a program appends, and the owners after that. */
+const lists = {
+  'sorted by a changed value': [
+    mails.transform((all) => all.toSorted((one, other) => one.to.localeCompare(other.to))),
+    [
+      { to: 'bob', by: 'bob' },
+      { to: 'cy', by: 'cy' },
+    ],
+    [{ to: 'Ann' }],
+    [undefined, 'bob', 'cy'],
+  ],
+  'filtered by a value with a default': [
+    amounts.transform((all) => all.filter(({ n }) => n > 0)),
+    [
+      { sku: 'a', n: 0, by: 'ann' },
+      { sku: 'a', n: 2, by: 'bob' },
+      { sku: 'c', by: 'cy' },
+    ],
+    [],
+    ['bob', 'cy'],
+  ],
+  'whose members know different keys': [
+    media,
+    [
+      { is: 'image', caption: 'A', by: 'ann' },
+      { is: 'video', caption: 'B', by: 'bob' },
+    ],
+    [],
+    ['ann', 'bob'],
+  ],
+} as const;
+
+for (const [what, [schema, stored, appended, owners]] of Object.entries(lists))
+  testWithSpace(`unknown entries keep their element in a list ${what}`, async (t, space) => {
+    const Cart = await space.define('cart', { fields: { id: m.int, lines: schema }, ...byId });
+    await space.put(['cart', 1, stored]);
+    const { lines } = await space.read(Cart.where());
+    await space.put(Cart({ id: 1, lines: [...lines, ...appended] as never }));
+    const [, , now] = await space.read(['cart', 1, m.listOf(m.record({}))]);
+    t.deepEqual(
+      now.map((each) => each['by']),
+      [...owners],
+    );
+  });
+
+testWithSpace('null clears an optional field, and a schema can replace it', async (t, space) => {
+  const [due, count] = [z.coerce.date().optional(), z.coerce.number().optional()];
+  const Task = await space.define('task', { fields: { id: m.int, due, count }, ...byId });
+  await space.put(Task({ id: 1, due: new Date(), count: 7 }));
+  await space.update(Task.where({ id: 1 }), { due: null, count: null } as never);
+  t.deepEqual(await space.get('task', 1), ['task', 1, null, null]);
+  const Note = await space.define('note', { fields: { text: v.nullable(v.string(), 'none') } });
+  await space.write(['note', null]);
+  t.is((await space.read(Note.where())).text, 'none');
+});
+
+testWithSpace('an entry that the schema strips can lead back to its list', async (t, space) => {
+  const Cart = await space.define('cart', { fields: { lines: amounts } });
+  const lines: { sku: string; all?: unknown }[] = [];
+  for (let at = 0; at < 30; at += 1) lines.push({ sku: `s${at}`, all: lines });
+  await space.write(Cart({ lines }));
+  t.is((await space.read(Cart.where())).lines.length, 30);
+});

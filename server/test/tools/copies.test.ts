@@ -1,6 +1,6 @@
 /** Compares an import with its original, in everything that a worker can see. */
 
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, connect, float, t as m, metaOf, type Space } from '@tuplet/client';
@@ -280,4 +280,12 @@ test('only an administrator can write a copy [3.38]', async (t) => {
   const space = (await client(await user('ann', ['read', 'write', 'take']))).space('shop');
   const denied = { reason: 'PERMISSION_DENIED' };
   t.like((await space.copies.write([{ tuple: ['job'], original: {} }]))[0], denied);
+});
+
+test('an export has the reasons of the server as sentences', async (t) => {
+  const { from, source } = await newClusters(t);
+  await source.write(['job']);
+  await source.claim(['job'], { claimTimeoutMs: 1 });
+  await source.claim(['job'], { waitMs: 60_000 });
+  t.regex(readFileSync(await exported(t, from), 'utf8'), /"reasons":\["the claim has timed out"/);
 });

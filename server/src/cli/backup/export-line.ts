@@ -16,6 +16,7 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { ClusterMapState } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
+import { reasonText } from '../../schema/job-reasons.ts';
 import type { Definition } from '../language/definitions.ts';
 import { valueFromJson, valueToJson } from '../language/value-json.ts';
 
@@ -95,11 +96,11 @@ export function withJob(line: string, job: SnapshotJob | undefined): string {
   return lineOf({
     ...JSON.parse(line),
     crashes: crashes || undefined,
-    reasons: reasons.length > 0 ? reasons : undefined,
+    reasons: reasons.length > 0 ? reasons.map(reasonText) : undefined,
     failedAt: timeOf(failedAtMs),
     steps: steps.length > 0 ? steps : undefined,
     begunSteps: begun.length > 0 ? begun : undefined,
-    endingReason: ending?.reason,
+    endingReason: ending && reasonText(ending.reason),
     endingCause: ending?.cause,
     canEnd: job.canEnd,
     restartsAt: job.restart?.cancels === undefined ? timeOf(job.restart?.dueMs) : undefined,

@@ -1,0 +1,85 @@
+"""Finds out from which stored element a validator has made each element of a list."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Iterator, Sequence
+from itertools import product
+from typing import Any
+
+_Unpaired = dict[int, dict[str, Any]]
+"""The elements without a partner: by position, their plain values by path."""
+
+_SHAPE_PAIRS_MAX = 256
+"""Each pair of shapes costs a pass over their elements."""
+
+
+def sources_of(stored: Sequence[Any], output: Sequence[Any]) -> Sequence[Any]:
+    """The source of each element of the output, or None if it is not certain.
+
+    A validator can strip, add and change keys, and also sort or filter the list.
+    """
+    if stored == output:
+        return stored
+    before, after = ({at: dict(_leaves(x)) for at, x in enumerate(y)} for y in (stored, output))
+    sources: dict[int, int] = {}
+
+    def pair(source: int, at: int) -> None:
+        if source in before and at in after:
+            sources[at] = source
+            del before[source], after[at]
+
+    for at in range(min(len(stored), len(output))):
+        if all(before[at].get(path, value) == value for path, value in after[at].items()):
+            pair(at, at)
+    for source, at in _agreeing(before, after):
+        pair(source, at)
+    # The validator has changed a value of each remaining element.
+    unique_before, unique_after = _unique_leaves(before), _unique_leaves(after)
+    for leaf, at in unique_after.items():
+        pair(unique_before.get(leaf, -1), at)
+    keeps_order = all(at == source for at, source in sources.items())
+    if len(stored) == len(output) and (keeps_order or len(after) == 1):
+        sources.update(zip(after, before))
+    return [stored[sources[at]] if at in sources else None for at in range(len(output))]
+
+
+def _agreeing(before: _Unpaired, after: _Unpaired) -> Iterator[tuple[int, int]]:
+    """The pairs with equal values wherever both have one. The caller removes each pair."""
+    inputs, outputs = _by_shape(before), _by_shape(after)
+    if len(inputs) * len(outputs) > _SHAPE_PAIRS_MAX:
+        return
+    # An element that agrees in more values is the better partner.
+    for one, other in sorted(product(inputs, outputs), key=lambda x: -len(x[0] & x[1])):
+        paths = list(one & other)
+        queues: defaultdict[object, deque[int]] = defaultdict(deque)
+        for at in inputs[one]:
+            if paths and at in before:
+                queues[tuple(before[at][path] for path in paths)].append(at)
+        for at in outputs[other]:
+            if at in after and (queue := queues[tuple(after[at][path] for path in paths)]):
+                yield queue.popleft(), at
+
+
+def _by_shape(elements: _Unpaired) -> dict[frozenset[str], list[int]]:
+    shapes = defaultdict(list)
+    for at, leaves in elements.items():
+        shapes[frozenset(leaves)].append(at)
+    return shapes
+
+
+def _unique_leaves(elements: _Unpaired) -> dict[tuple[str, Any], int]:
+    """The values that only one element has at their path, such as ids."""
+    positions = defaultdict(list)
+    for at, leaves in elements.items():
+        for leaf in leaves.items():
+            positions[leaf].append(at)
+    return {leaf: at for leaf, (at, *others) in positions.items() if not others}
+
+
+def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    if isinstance(value, (dict, list)):
+        for key, each in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from _leaves(each, f"{path}.{key}")
+    elif value is not None:
+        yield path, value if isinstance(value, (int, float)) else str(value)

@@ -1,0 +1,141 @@
+/** Finds out from which element of a list a schema has made each element of its output. */
+import { isDate } from 'node:util/types';
+import { isRecord } from './value.ts';
+
+/** The values inside an element that contain no others, by their paths. As text, so that 5 equals 5n. */
+type Leaves = ReadonlyMap<string, string>;
+/** The elements without a partner, by their positions. */
+type Unpaired = Map<number, Leaves>;
+
+/** The elements that have values at the same paths. */
+interface Shape {
+  readonly paths: ReadonlySet<string>;
+  readonly positions: readonly number[];
+}
+
+/** Each pair of an input's and an output's shape costs a pass over their elements. */
+const shapePairsMax = 256;
+
+/**
+ * Returns the source of each element of the output, or undefined if it is not certain. A schema can strip, add and
+ * change entries, and also sort or filter the list.
+ */
+export function sourcesOf(
+  input: readonly unknown[],
+  output: readonly unknown[],
+): readonly unknown[] {
+  const sources = output.map((each, at) => (agree(input[at], each) ? at : undefined));
+  if (!sources.includes(undefined)) return input;
+  const unpaired = (list: readonly unknown[]): Unpaired =>
+    new Map(list.flatMap((each, at) => (sources[at] === at ? [] : [[at, leavesOf(each)]])));
+  const [before, after] = [unpaired(input), unpaired(output)];
+  const pair = (from: number, to: number): void => {
+    if (!before.has(from) || !after.has(to)) return;
+    sources[to] = from;
+    before.delete(from);
+    after.delete(to);
+  };
+  for (const [from, to] of agreeing(before, after)) pair(from, to);
+  // The schema has changed a value of each remaining element.
+  for (const [from, to] of sharingUniqueLeaf(before, after)) pair(from, to);
+  const keepsOrder = sources.every((from, to) => from === undefined || from === to);
+  if (input.length === output.length && (keepsOrder || after.size === 1)) {
+    const rest = [...before.keys()];
+    for (const [at, to] of [...after.keys()].entries()) pair(rest[at] ?? -1, to);
+  }
+  return sources.map((from) => (from === undefined ? undefined : input[from]));
+}
+
+/** Whether an output has the values of an input, wherever both have one. */
+function agree(input: unknown, output: unknown): boolean {
+  if (!isContainer(input) || !isContainer(output)) return textOf(input) === textOf(output);
+  return Object.entries(output).every(
+    ([key, each]) => (input[key] ?? null) === null || each === undefined || agree(input[key], each),
+  );
+}
+
+/** The pairs that `agree`, without comparing each element with each. The caller removes each pair. */
+function* agreeing(before: Unpaired, after: Unpaired): Generator<readonly [number, number]> {
+  const [inputs, outputs] = [byShape(before), byShape(after)];
+  if (inputs.length * outputs.length > shapePairsMax) return;
+  // An element that agrees in more values is the better partner.
+  const shapes = inputs
+    .flatMap((from) =>
+      outputs.map((to) => ({
+        from,
+        to,
+        paths: [...from.paths].filter((path) => to.paths.has(path)),
+      })),
+    )
+    .sort((one, other) => other.paths.length - one.paths.length);
+  for (const { from, to, paths } of shapes) {
+    const nameOf = (leaves: Leaves | undefined): string | undefined =>
+      leaves && JSON.stringify(paths.map((path) => leaves.get(path)));
+    const stacks = grouped(from.positions.toReversed(), (at) => nameOf(before.get(at)));
+    for (const at of to.positions) {
+      const source = after.has(at) ? stacks.get(nameOf(after.get(at)))?.pop() : undefined;
+      if (source !== undefined && paths.length > 0) yield [source, at];
+    }
+  }
+}
+
+function byShape(elements: Unpaired): Shape[] {
+  const pathsAt = (at: number): string[] => [...(elements.get(at)?.keys() ?? [])].sort();
+  const groups = grouped([...elements.keys()], (at) => pathsAt(at).join('\n'));
+  return [...groups.values()].map((positions) => ({
+    paths: new Set(pathsAt(positions[0] ?? 0)),
+    positions,
+  }));
+}
+
+/** The pairs that have a value at a path that no other element has there, such as an id. */
+function* sharingUniqueLeaf(
+  before: Unpaired,
+  after: Unpaired,
+): Generator<readonly [number, number]> {
+  const byLeaf = (elements: Unpaired) =>
+    grouped(
+      [...elements].flatMap(([at, leaves]) => [...leaves].map((leaf) => ({ at, leaf }))),
+      ({ leaf }) => JSON.stringify(leaf),
+    );
+  const inputs = byLeaf(before);
+  for (const [name, [to, ...others]] of byLeaf(after)) {
+    const [from, ...rivals] = inputs.get(name) ?? [];
+    if (from && to && others.length + rivals.length === 0) yield [from.at, to.at];
+  }
+}
+
+function leavesOf(element: unknown): Leaves {
+  const leaves = new Map<string, string>();
+  // An entry that the schema strips can lead back to the list.
+  const seen = new Set<unknown>();
+  const visit = (value: unknown, path: string): void => {
+    if (!isContainer(value)) {
+      if ((value ?? null) !== null) leaves.set(path, textOf(value));
+    } else if (!seen.has(value)) {
+      seen.add(value);
+      for (const [key, each] of Object.entries(value)) visit(each, `${path}.${key}`);
+    }
+  };
+  visit(element, '');
+  return leaves;
+}
+
+function isContainer(value: unknown): value is Record<string, unknown> {
+  return Array.isArray(value) || isRecord(value);
+}
+
+function textOf(value: unknown): string {
+  if (isContainer(value)) return '{}';
+  return isDate(value) ? String(value.toJSON()) : String(value);
+}
+
+function grouped<Item, Key>(items: readonly Item[], keyOf: (item: Item) => Key): Map<Key, Item[]> {
+  const groups = new Map<Key, Item[]>();
+  for (const item of items) {
+    const key = keyOf(item);
+    if (!groups.has(key)) groups.set(key, []);
+    groups.get(key)?.push(item);
+  }
+  return groups;
+}
