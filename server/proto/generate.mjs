@@ -419,7 +419,11 @@ export function read${name}(reader: Reader): ${name} {\n return read${name}Field
       (field) =>
         `${field === renumbered ? `case ${(nextChoice << 3) | 2}:\n` : ''}case ${(field.id << 3) | 2}:\n message = read${field.resolvedType.name}(reader);\n break;\n`,
     );
+    const numbers = fields.map((field) => `'${kebab(field.name)}': ${numberOf(field)}`);
     return `${doc(comment)}export type ${name} =${union(types)};
+
+/** The field number of each kind. */
+export const fieldsOf${name}: Readonly<Record<${name}['kind'], number>> = { ${numbers.join(', ')} };
 
 export function write${name}(writer: Writer, message: ${name}): void {
   let mark: number;

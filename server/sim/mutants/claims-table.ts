@@ -210,7 +210,7 @@ const elsewhere: readonly Mutant[] = [
   },
   one(
     'a commit is answered before its outbox messages have arrived',
-    'server/dist/src/core/partition-leader/tuples/changes.js',
+    'server/dist/src/core/partition-leader/tuples/change-proposer.js',
     "if (result?.kind === 'committed' && result.outboxMessages.length > 0)",
     'if (false)',
   ),

@@ -5,7 +5,7 @@ import { type Edit, type Mutant, tested } from './table.ts';
 const commit = `${partition}/transactions/commit.js`;
 const effects = `${partition}/jobs/effects.js`;
 const intents = `${partition}/store/intents.js`;
-const finder = `${leader}/tuples/finder.js`;
+const finder = `${leader}/tuples/free-match-finder.js`;
 const coordinator = `${leader}/transactions/coordinator.js`;
 const openReads = `${leader}/context/open-reads.js`;
 const participant = `${leader}/transactions/participant.js`;
@@ -128,7 +128,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     ...one(
       'T10: an older transaction waits for a newer one',
-      `${leader}/context/awaiting.js`,
+      `${leader}/context/park-call.js`,
       'age < intent.age',
       'false',
     ),
@@ -162,7 +162,7 @@ export const transactionMutants: readonly Mutant[] = [
     'server/dist/test/contract/long-transactions.test.js',
     one(
       'T13: a plan is continued although one of its tuples has changed',
-      `${leader}/transactions/run.js`,
+      `${leader}/transactions/planned-run.js`,
       'openReads.areValid(this.#watches)',
       'true',
     ),
@@ -188,7 +188,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     ...one(
       'T14: a commit is answered before events that a later call can pass',
-      `${leader}/tuples/changes.js`,
+      `${leader}/tuples/change-proposer.js`,
       '!allowsEarlyAnswer',
       'false',
     ),

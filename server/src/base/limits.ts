@@ -274,7 +274,7 @@ export const connectionsMax = 4_096;
  * ms. Long enough for the partition to handle half an inbox. Only a quarter of the shortest lease,
  * because keep-alives of sessions wait behind it.
  */
-export const holdMsMax = 250;
+export const backPressureMsMax = 250;
 /** How often the node checks whether such a pause can end, in ms. */
 export const holdPollMs = 5;
 /**

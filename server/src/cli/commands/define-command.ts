@@ -29,7 +29,7 @@ import { parseCount } from '../terminal/duration.ts';
 import { UsageError } from '../terminal/exit.ts';
 
 /** What the operator has named. 0, false and an empty text remove an option. */
-interface Changes
+interface DefinitionChanges
   extends Pick<Definition, 'fields' | 'unique' | 'ordered' | 'fair' | 'split' | 'overtake'> {
   readonly key?: readonly Field[];
   readonly weight?: Readonly<Record<string, number>>;
@@ -47,7 +47,7 @@ const changeNames = [
 ];
 
 const help = `
-Changes only the options that you pass. The change also applies to existing tuples.
+DefinitionChanges only the options that you pass. The change also applies to existing tuples.
 It raises the version of the definition, so a program with the old one cannot undo it.
 
 To remove an option, use --no-unique, --no-ordered, --no-fair or --no-priority, a limit of 0, or a weight of 1.
@@ -93,14 +93,15 @@ export function addDefine(program: Command): void {
     .option('--rate-per-key <rate>', 'the same for each key', rate)
     .option('--reset', 'remove all options that you do not pass, except --fields')
     .addHelpText('after', help)
-    .action((texts: string[], { key, ...options }: Omit<ClientOptions, 'key'> & Changes) =>
-      run(options, (session) => define(session, texts, { ...options, ...defined({ key }) })),
+    .action(
+      (texts: string[], { key, ...options }: Omit<ClientOptions, 'key'> & DefinitionChanges) =>
+        run(options, (session) => define(session, texts, { ...options, ...defined({ key }) })),
     );
   for (const name of ['unique', 'ordered', 'fair', 'priority'])
     command.addOption(command.createOption(`--no-${name}`).hideHelp());
 }
 
-function parseFieldList(text: string): Changes['fields'] {
+function parseFieldList(text: string): DefinitionChanges['fields'] {
   try {
     return parseFields(text);
   } catch (error) {
@@ -108,13 +109,17 @@ function parseFieldList(text: string): Changes['fields'] {
   }
 }
 
-function addWeight(text: string, before: Changes['weight']): Changes['weight'] {
+function addWeight(text: string, before: DefinitionChanges['weight']): DefinitionChanges['weight'] {
   const [, key, weight] = /^(.+)=(\d+)$/.exec(text) ?? [];
   if (key === undefined) throw new InvalidArgumentError('A weight looks like acme=3.');
   return { ...before, [key]: Number(weight) };
 }
 
-async function define(session: Session, texts: readonly string[], changes: Changes): Promise<void> {
+async function define(
+  session: Session,
+  texts: readonly string[],
+  changes: DefinitionChanges,
+): Promise<void> {
   const { space, showRows } = session;
   const tags = texts.flatMap(parseTuple);
   if (changeNames.some((name) => name in changes)) await change(space, tags, changes);
@@ -127,7 +132,11 @@ async function define(session: Session, texts: readonly string[], changes: Chang
   ]);
 }
 
-async function change(space: Space, tags: readonly Writable[], changes: Changes): Promise<void> {
+async function change(
+  space: Space,
+  tags: readonly Writable[],
+  changes: DefinitionChanges,
+): Promise<void> {
   if (tags.length === 0) throw new UsageError('name the tag, as in: tuplet define mail --rate 5/s');
   const all = await space.definitions();
   const present = definitionsWith(all, tags);
@@ -142,7 +151,7 @@ async function change(space: Space, tags: readonly Writable[], changes: Changes)
   });
 }
 
-function changed(present: Definition, changes: Changes): Definition {
+function changed(present: Definition, changes: DefinitionChanges): Definition {
   // New fields can have other positions.
   const named =
     changes.fields &&

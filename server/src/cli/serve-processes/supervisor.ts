@@ -52,7 +52,7 @@ const firstRemoved =
   'its node was removed, and the server cannot run without it; the other processes have all tuples: save them with `tuplet backup --from-folder`, and start with --restore and another --data';
 
 /** The place of one process, over all its restarts. */
-interface Slot {
+interface ProcessSlot {
   readonly process: number;
   running: Supervised | undefined;
   /** Whether the process is new, and waits until it can join. */
@@ -72,7 +72,7 @@ export interface SupervisorOptions {
 
 export class ServerSupervisor {
   readonly #options: SupervisorOptions;
-  readonly #slots = new Set<Slot>();
+  readonly #slots = new Set<ProcessSlot>();
   readonly #stopping = new AbortController();
   /** Called at each report of a process, and at the stop. */
   readonly #watchers = new Set<() => void>();
@@ -148,7 +148,7 @@ export class ServerSupervisor {
   }
 
   /** The slots that the server needs to be ready. New ones do not count while they cannot join. */
-  #begun(): readonly Slot[] {
+  #begun(): readonly ProcessSlot[] {
     const isHindered = this.#hasServed || this.#first()?.blocker !== undefined;
     return [...this.#slots].filter(({ isWaiting }) => !(isWaiting && isHindered));
   }
@@ -159,7 +159,7 @@ export class ServerSupervisor {
   }
 
   /** Keeps one process running until the server stops, or until its data has moved to the others. */
-  async #keep(slot: Slot): Promise<void> {
+  async #keep(slot: ProcessSlot): Promise<void> {
     const { plan, logger } = this.#options;
     const { signal } = this.#stopping;
     const { process } = slot;
@@ -276,7 +276,7 @@ export class ServerSupervisor {
   }
 
   /** Starts a process, and resolves when it has ended. */
-  async #live(slot: Slot): Promise<ProcessEnd> {
+  async #live(slot: ProcessSlot): Promise<ProcessEnd> {
     const { plan } = this.#options;
     const { process } = slot;
     const { logLevel, slow, configuration } = this.#settings;

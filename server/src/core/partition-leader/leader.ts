@@ -38,9 +38,9 @@ import { batches } from '../partition/store/batches.ts';
 import { noRow, type Row } from '../partition/store/rows.ts';
 import { type RowObserver, totalOf } from '../partition/store/tuple-store.ts';
 import { isDropped, lockedTooLong, rejectionOfFields, spaceDropped } from './context/admission.ts';
-import { awaitIntents, queuesOfSpace } from './context/awaiting.ts';
 import type { SpaceConflicts } from './context/conflicts.ts';
 import { LeaderContext } from './context/leader-context.ts';
+import { awaitIntents, queuesOfSpace } from './context/park-call.ts';
 import type { LeaderOptions, Settle } from './context/ports.ts';
 import { ReaderCalls } from './events/named-reader-calls.ts';
 import { DefineCalls } from './grid/define-calls.ts';
@@ -51,17 +51,17 @@ import { HistoryLimits } from './jobs/history-limits.ts';
 import { Sweeps } from './jobs/sweeps.ts';
 import { WakeUps } from './jobs/wake-ups.ts';
 import { Mutations } from './mutations.ts';
-import { rowBytes } from './search/comparison-budget.ts';
+import { rowBytes } from './search/comparison-costs.ts';
 import type { Queue } from './search/queues/queue.ts';
 import type { SearchCaller } from './search/searches.ts';
 import { RepeatedReceipts } from './sessions/repeated-receipts.ts';
-import { Admission, SessionHome } from './sessions/sessions.ts';
+import { SessionGate, SessionHome } from './sessions/sessions.ts';
 import { encodedContents, isObsolete } from './splits/closing.ts';
 import { hasMoved } from './splits/layout-checks.ts';
 import { Limiter } from './splits/limiter.ts';
 import { planSplit } from './splits/plan-split.ts';
 import { Shares } from './splits/shares.ts';
-import { Parts } from './transactions/parts.ts';
+import { PartPreparer } from './transactions/part-preparer.ts';
 import { TransactionReads } from './transactions/transaction-reads.ts';
 import { Validations } from './transactions/validations.ts';
 import { OutboxMessages } from './tuples/outbox-delivery.ts';
@@ -98,7 +98,7 @@ export class Leader implements RowObserver {
   readonly #takes: Takes;
   readonly #mutations: Mutations;
   readonly #reads: Reads;
-  readonly #admission: Admission;
+  readonly #sessionGate: SessionGate;
   readonly #home: SessionHome;
   readonly #housekeeping: Housekeeping;
   readonly #outboxMessages: OutboxMessages;
@@ -110,7 +110,7 @@ export class Leader implements RowObserver {
   readonly #defines: DefineCalls;
   readonly #historyLimits: HistoryLimits;
   readonly #sweeps: Sweeps;
-  readonly #parts: Parts;
+  readonly #preparer: PartPreparer;
   readonly #waiters: WaitingTransactions;
   readonly #jobWaiters: JobWaiters;
   readonly #callWaiters: CallWaiters;
@@ -129,11 +129,11 @@ export class Leader implements RowObserver {
     this.#waiters = new WaitingTransactions(context);
     this.#jobWaiters = new JobWaiters(context, this.#waiters);
     this.#callWaiters = new CallWaiters(context, this.#waiters);
-    this.#parts = new Parts(context, this.#takes, this.#waiters);
-    this.#mutations = new Mutations(context, this.#takes, this.#parts, this.#outboxMessages);
+    this.#preparer = new PartPreparer(context, this.#takes, this.#waiters);
+    this.#mutations = new Mutations(context, this.#takes, this.#preparer, this.#outboxMessages);
     this.#reads = new Reads(context);
-    this.#admission = new Admission(context, ({ from, message }) =>
-      this.#dispatch(from, this.#admission.opening(message)),
+    this.#sessionGate = new SessionGate(context, ({ from, message }) =>
+      this.#dispatch(from, this.#sessionGate.opening(message)),
     );
     this.#home = new SessionHome(context);
     this.#housekeeping = new Housekeeping(context);
@@ -164,7 +164,7 @@ export class Leader implements RowObserver {
     this.#home.load(leasesLeftMs);
     this.#jobWaiters.load();
     this.#context.state.intents.onEnded = (intent, hasCommitted) =>
-      this.#parts.intentEnded(intent, hasCommitted);
+      this.#preparer.intentEnded(intent, hasCommitted);
   }
 
   /**
@@ -257,10 +257,10 @@ export class Leader implements RowObserver {
         this.#home.endApplied(message);
         return;
       case 'session-state':
-        this.#admission.answered(message);
+        this.#sessionGate.answered(message);
         return;
       case 'deliver-end':
-        this.#admission.deliverEnd(message.session, (session) => this.#takes.end(session));
+        this.#sessionGate.deliverEnd(message.session, (session) => this.#takes.end(session));
         return;
       case 'deliver':
         for (const { resolution } of message.outboxMessages)
@@ -307,7 +307,7 @@ export class Leader implements RowObserver {
       this.#outboxMessages.resendTo(to);
     if (partition === own) return;
     this.#mutations.coordinator.resendTo(partition);
-    this.#admission.resendTo(partition);
+    this.#sessionGate.resendTo(partition);
     this.#home.resendTo(partition);
   }
 
@@ -318,7 +318,7 @@ export class Leader implements RowObserver {
   routerGone(from: RouterId): void {
     this.#takes.dropRouter(from);
     this.#reads.dropRouter(from);
-    this.#admission.dropRouter(from);
+    this.#sessionGate.dropRouter(from);
     this.#claims.dropRouter(from);
     this.#callWaiters.dropRouter(from);
     this.#transactionReads.dropRouter(from);
@@ -398,7 +398,7 @@ export class Leader implements RowObserver {
   get rests(): boolean {
     const { sessions, outbox } = this.#context.state;
     const { known, home } = sessions.counts;
-    const calls = this.#takes.count + this.#admission.parkedCount;
+    const calls = this.#takes.count + this.#sessionGate.parkedCount;
     const others =
       this.#sweeps.count + this.#mutations.coordinator.count + outbox.receivers().length;
     const needsTicks = [
@@ -420,7 +420,7 @@ export class Leader implements RowObserver {
     this.#takes.stages.tick();
     this.#housekeeping.tick();
     this.#home.tick();
-    this.#admission.tick();
+    this.#sessionGate.tick();
     this.#claims.tick();
     this.#outboxMessages.tick();
     this.#mutations.coordinator.tick();
@@ -467,7 +467,7 @@ export class Leader implements RowObserver {
       waiters: this.#takes.count + this.#reads.count,
       offers: this.#takes.offers,
       sessions: this.#home.count,
-      parked: this.#admission.parkedCount,
+      parked: this.#sessionGate.parkedCount,
       blocked: this.#context.parked.count,
       oldestIntentMs: this.#mutations.coordinator.participant.oldestIntentMs,
       ...this.#context.indexes.stats(),
@@ -479,11 +479,11 @@ export class Leader implements RowObserver {
    * flight. Expensive, for tests.
    */
   verify(): void {
-    this.#context.verify(this.#admission.parkedCount);
+    this.#context.verify(this.#sessionGate.parkedCount);
     this.#takes.verify();
     this.#waiters.verify();
     this.#claims.verify();
-    this.#admission.verify();
+    this.#sessionGate.verify();
     this.#home.verify();
   }
 
@@ -540,11 +540,11 @@ export class Leader implements RowObserver {
     }
     if (session === undefined) return true;
     const isUnknown = mustBeKnown && this.#context.state.sessions.state(session) === 'unknown';
-    const isWaiting = this.#admission.isWaiting(session);
+    const isWaiting = this.#sessionGate.isWaiting(session);
     if (!isUnknown && !isWaiting) return true;
-    if (!isWaiting && this.#admission.isOpen(session))
-      this.#dispatch(from, this.#admission.opening(message));
-    else this.#admission.park({ from, message, session });
+    if (!isWaiting && this.#sessionGate.isOpen(session))
+      this.#dispatch(from, this.#sessionGate.opening(message));
+    else this.#sessionGate.park({ from, message, session });
     return false;
   }
 
@@ -718,7 +718,7 @@ export class Leader implements RowObserver {
   /** E4: ends the takes and parked requests of a session. */
   #sessionEnded(session: SessionId): void {
     this.#takes.dropSession(session);
-    this.#admission.ended(session);
+    this.#sessionGate.ended(session);
   }
 
   /** Lets waiters look again in the queues that have changed. */

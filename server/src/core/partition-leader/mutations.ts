@@ -6,9 +6,9 @@ import { rejectionOfChange } from './context/admission.ts';
 import type { LeaderContext } from './context/leader-context.ts';
 import { retryPauseMs } from './jobs/retry-backoff.ts';
 import { Coordinator } from './transactions/coordinator.ts';
-import type { Parts } from './transactions/parts.ts';
-import type { SentChange } from './tuples/changes.ts';
-import { Changes } from './tuples/changes.ts';
+import type { PartPreparer } from './transactions/part-preparer.ts';
+import type { SentChange } from './tuples/change-proposer.ts';
+import { ChangeProposer } from './tuples/change-proposer.ts';
 import type { OutboxMessages } from './tuples/outbox-delivery.ts';
 import type { Takes } from './tuples/takes.ts';
 import { Writes } from './tuples/writes.ts';
@@ -20,12 +20,17 @@ import { Writes } from './tuples/writes.ts';
 export class Mutations {
   readonly coordinator: Coordinator;
   readonly #context: LeaderContext;
-  readonly #changes: Changes;
+  readonly #changes: ChangeProposer;
   readonly #writes: Writes;
 
-  constructor(context: LeaderContext, takes: Takes, parts: Parts, outboxMessages: OutboxMessages) {
+  constructor(
+    context: LeaderContext,
+    takes: Takes,
+    parts: PartPreparer,
+    outboxMessages: OutboxMessages,
+  ) {
     this.#context = context;
-    this.#changes = new Changes(context, outboxMessages, (sent) => this.begin(sent));
+    this.#changes = new ChangeProposer(context, outboxMessages, (sent) => this.begin(sent));
     this.#writes = new Writes(context, takes, this.#changes);
     this.coordinator = new Coordinator(context, parts, this.#changes, takes.stages);
   }
@@ -71,7 +76,7 @@ export class Mutations {
     }
   }
 
-  /** See `Changes.returnUnanswered`. */
+  /** See `ChangeProposer.returnUnanswered`. */
   returnUnanswered(): void {
     this.#changes.returnUnanswered();
   }

@@ -109,11 +109,11 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
       return applyCancel(state, command);
     case 'change-jobs':
       return { kind: 'changed', ...changeJobs(state, command) };
-    case 'wake': // A2
+    case 'wake':
       for (const job of command.jobs)
         if (waitExists(state, job)) wakeJob(state, state.tuples.rowOf(job.tuple));
       return { kind: 'done' };
-    case 'wait-again': // A3
+    case 'wait-again':
       waitAgain(state, command);
       return { kind: 'done' };
     case 'reorder-waits':
@@ -130,17 +130,17 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
       return applyExpire(state, command);
     case 'open-session':
       return openSession(state, command);
-    case 'know': // S1
+    case 'know':
       return { kind: 'session', open: state.sessions.know(command.session) };
     case 'end':
       endSession(state, command.session);
       return { kind: 'done' };
     case 'settle':
       return applySettle(state, command);
-    case 'deliver': // D1
+    case 'deliver':
       deliver(state, command);
       return { kind: 'done' };
-    case 'delivered': // D1
+    case 'delivered':
       state.outbox.delivered(command.to, command.number);
       return { kind: 'done' };
     case 'give-back':

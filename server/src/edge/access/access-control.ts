@@ -62,7 +62,7 @@ interface Member {
 }
 
 /** An admitted call. */
-export interface Admission {
+export interface AdmittedCall {
   readonly caller: Caller;
   /**
    * Registers a function that ends the call early. Call the returned function when the call ends
@@ -94,7 +94,7 @@ export class AccessControl {
   }
 
   /** Checks credentials. Returns the admission or the reason for the rejection. */
-  async admit({ authorization, certificate }: Credentials): Promise<Admission | Failure> {
+  async admit({ authorization, certificate }: Credentials): Promise<AdmittedCall | Failure> {
     if (authorization === undefined)
       return certificate === undefined
         ? noCredentials
@@ -114,7 +114,7 @@ export class AccessControl {
     return this.#admit({ kind: 'token', hash });
   }
 
-  async #admit(identity: Identity): Promise<Admission | Failure> {
+  async #admit(identity: Identity): Promise<AdmittedCall | Failure> {
     const permissions = this.#permissionsOf(identity);
     if (!isFailure(permissions)) return this.#admission(identity, permissions);
     // The user or token may be new. Try again with the newest map.
@@ -124,7 +124,7 @@ export class AccessControl {
     return isSeen ? current : { ...noMapLeader, message: mapUnreadable };
   }
 
-  #admission(identity: Identity, permissions: Permissions): Admission {
+  #admission(identity: Identity, permissions: Permissions): AdmittedCall {
     const key = identity.kind === 'token' ? identity.hash : `certificate ${identity.user}`;
     const print = JSON.stringify(permissions);
     let member = this.#members.get(key);

@@ -12,7 +12,7 @@ import { nameBytesMax } from '../../base/limits.ts';
 import type { Request } from '../../node/calls/router/context/request.ts';
 import type { GrpcCall } from '../../node/network/connections/raw-grpc-calls.ts';
 import { type Failure, isFailure } from '../../schema/failure.ts';
-import type { Admission } from '../access/access-control.ts';
+import type { AdmittedCall } from '../access/access-control.ts';
 import type { Caller } from '../access/caller.ts';
 import { type RouterCall, requestOf } from '../codecs/decode.ts';
 import type { SpaceById } from '../codecs/decode-fields.ts';
@@ -31,7 +31,7 @@ interface Applicant {
  * Decides whether a call can start. Returns the admission or the reason for the rejection. Undefined
  * admits the call with all rights.
  */
-type Gate = (applicant: Applicant) => Promise<Admission | Failure | undefined>;
+type Gate = (applicant: Applicant) => Promise<AdmittedCall | Failure | undefined>;
 
 type Listener = Parameters<GrpcCall['start']>[0];
 
@@ -191,7 +191,7 @@ class GuardedCall extends ServerInterceptingCall {
   }
 
   /** Returns an error if the caller's account has no room for the stream. */
-  #enter(listener: Listener, metadata: Metadata, admission: Admission): Failure | undefined {
+  #enter(listener: Listener, metadata: Metadata, admission: AdmittedCall): Failure | undefined {
     const { caller } = admission;
     callers.set(metadata, caller);
     this.#release = admission.follow(() => this.#end(listener, rightsChanged));

@@ -17,8 +17,8 @@ import { AggregateKind, EndingCause, EventKind, TupleState } from '@tuplet/proto
 import { assert } from '../../base/assert.ts';
 import { nodeProgram, type PartitionId, type TimestampMs, type TupleId } from '../../base/ids.ts';
 import {
+  backPressureMsMax,
   heartbeatMsMax,
-  holdMsMax,
   listedBytesMax,
   listedQueuesMax,
   nameBytesMax,
@@ -93,7 +93,7 @@ assert(
   limits.sessionLeaseMsDefault >= 2 * electionTicks * heartbeatMsMax,
   'a session must survive the failure of a node',
 );
-assert(holdMsMax * 4 <= sessionLeaseMsMin, 'a paused stream must not lose its sessions');
+assert(backPressureMsMax * 4 <= sessionLeaseMsMin, 'a paused stream must not lose its sessions');
 
 /** Every call of Exchange except `end_call`, which the gateway handles itself. */
 export type RouterCall = Exclude<contract.CallRequest, { readonly kind: 'endCall' }>;

@@ -1,5 +1,5 @@
 import type { PartitionId } from '../../base/ids.ts';
-import { holdMsMax } from '../../base/limits.ts';
+import { backPressureMsMax } from '../../base/limits.ts';
 
 /** The router function that back pressure reads. */
 interface PressureGauge {
@@ -10,7 +10,7 @@ interface PressureGauge {
 /**
  * Slows a client down when it sends calls to an overloaded partition: the stream starts no more
  * call until the partition has caught up. This avoids rejected calls. The pause lasts at most
- * `holdMsMax`, because keep-alives of sessions may be waiting in the stream. If the partition is
+ * `backPressureMsMax`, because keep-alives of sessions may be waiting in the stream. If the partition is
  * still overloaded then, it rejects calls.
  */
 export class BackPressure {
@@ -28,7 +28,7 @@ export class BackPressure {
   met(partition: PartitionId): void {
     if (this.#partition !== undefined) return;
     this.#partition = partition;
-    this.#untilMs = this.#nowMs() + holdMsMax;
+    this.#untilMs = this.#nowMs() + backPressureMsMax;
   }
 
   /** Whether the next call must wait. */

@@ -98,7 +98,7 @@ interface Peer {
 }
 
 /** What the peer transport has after it was opened. */
-interface Parts {
+interface OpenedTransport {
   readonly host: PeerTransportHost;
   readonly links: PeerTransportLinks | undefined;
   readonly outbox: FrameBatcher | undefined;
@@ -132,7 +132,7 @@ export class PeerTransport implements Peers {
   readonly directory: PeerDirectory;
   /** Number of messages from local routers to leaders: here, and on other nodes. */
   readonly sent = { here: 0, elsewhere: 0 };
-  #parts: Parts | undefined;
+  #parts: OpenedTransport | undefined;
 
   constructor(options: PeerTransportOptions) {
     this.#options = options;
@@ -659,7 +659,7 @@ export class PeerTransport implements Peers {
     return (links?.fullness(node, Lane.coordination) ?? 0) < laneReadyShare;
   }
 
-  get #open(): Parts {
+  get #open(): OpenedTransport {
     return present(this.#parts, 'the peer transport must be open');
   }
 

@@ -2,7 +2,7 @@
  * Keeps long searches up to date while their calls wait for an intent (protocol T4), or for the next attempt of the
  * router (T8). The call then needs no time to search again, so writers wait for it only briefly.
  */
-import { rowBytes } from '../search/comparison-budget.ts';
+import { rowBytes } from '../search/comparison-costs.ts';
 import type { Search } from '../search/search.ts';
 import type { LeaderContext } from './leader-context.ts';
 

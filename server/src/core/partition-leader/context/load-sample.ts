@@ -12,7 +12,7 @@ import type { Footprint } from '../../partition/store/intents.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { Draft } from '../../partition/transactions/plan.ts';
 
-type Parts = Pick<PartitionState, 'tuples' | 'definitions'>;
+type SampledState = Pick<PartitionState, 'tuples' | 'definitions'>;
 
 /** So many samples find a share of the work to within about 2%. */
 export const samplesMax = 512;
@@ -44,7 +44,7 @@ export interface SampledCommit {
   readonly rate: number;
 }
 
-export function sampleOf({ tuples, definitions }: Parts, row: Row, weight = 1): Sample {
+export function sampleOf({ tuples, definitions }: SampledState, row: Row, weight = 1): Sample {
   const defined = definitions.ofRow(row);
   const paths = [...fieldPaths.slice(0, 1), ...(defined?.definition.key ?? [])];
   const bytes = tuples.scanWith(row, paths, offsets);
@@ -53,7 +53,7 @@ export function sampleOf({ tuples, definitions }: Parts, row: Row, weight = 1): 
 }
 
 function sampleOfNew(
-  { definitions }: Parts,
+  { definitions }: SampledState,
   space: SpaceId,
   { slot, bytes }: NewTuple,
   meter: Meter,
@@ -85,12 +85,12 @@ export class LoadSample {
   readonly samples: Sample[] = [];
   /** The newest commits. `at` is `#tupleCount` at that time, and `count` the number for which one stands. */
   readonly #commits: { tuples: readonly Sample[]; at: number; count: number }[] = [];
-  readonly #state: Parts;
+  readonly #state: SampledState;
   readonly #clockMs: () => number;
   #tupleCount = 0;
   #commitCount = 0;
 
-  constructor(state: Parts, clockMs: () => number) {
+  constructor(state: SampledState, clockMs: () => number) {
     this.#state = state;
     this.#clockMs = clockMs;
   }

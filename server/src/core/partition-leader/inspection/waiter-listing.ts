@@ -11,7 +11,7 @@ import type {
 } from '../../../schema/gen/coordination.ts';
 import { templateOf } from '../../partition/jobs/wait-table.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { rowBytes } from '../search/comparison-budget.ts';
+import { rowBytes } from '../search/comparison-costs.ts';
 import { everything, mayOverlap } from '../search/conditions.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import type { Takes } from '../tuples/takes.ts';
@@ -21,7 +21,7 @@ import { withoutBounds } from '../waiters/needs.ts';
 import { compileBytes, TransactionWaiter } from '../waiters/transaction-waiter.ts';
 import type { WaitingTransactions } from '../waiters/waiting-transactions.ts';
 import { FirstWaiters, hasTurn, WaitersAhead } from './serving-order.ts';
-import { compareQueues, thingOf } from './things.ts';
+import { compareQueues, thingOf } from './shared-things.ts';
 
 /** A listing follows this many things that are taken, and as many records. Those with the oldest waiters get in. */
 const thingsMax = 500;

@@ -10,8 +10,8 @@ import type { Outcome } from '../../partition/outcome.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import { lockedTooLong, rejectionOfMemory } from '../context/admission.ts';
-import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { awaitIntents } from '../context/park-call.ts';
 
 interface Watch {
   readonly from: RouterId;

@@ -5,7 +5,7 @@ import { jobsWork } from '../../partition/jobs/job-work.ts';
 import { batches } from '../../partition/store/batches.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { rowBytes } from '../search/comparison-budget.ts';
+import { rowBytes } from '../search/comparison-costs.ts';
 import { everything } from '../search/conditions.ts';
 
 /** Call it when the definition is in force. Logs one entry at a time, because a million jobs can wait. */

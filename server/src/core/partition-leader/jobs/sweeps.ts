@@ -19,10 +19,10 @@ import {
   rejectionOfMemory,
   spaceDropped,
 } from '../context/admission.ts';
-import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
-import { rowBytes } from '../search/comparison-budget.ts';
+import { awaitIntents } from '../context/park-call.ts';
+import { rowBytes } from '../search/comparison-costs.ts';
 import { Search } from '../search/search.ts';
 import type { OutboxMessages } from '../tuples/outbox-delivery.ts';
 

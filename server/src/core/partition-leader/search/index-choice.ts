@@ -3,7 +3,7 @@ import type { FieldPath } from '@tuplet/proto';
 import { merge } from '../../../base/collections.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { TupleIndex } from '../../partition/store/tuple-index.ts';
-import { rowBytes } from './comparison-budget.ts';
+import { rowBytes } from './comparison-costs.ts';
 import { type Equality, fixedTag, hashesFor } from './conditions.ts';
 import type { Indexes } from './indexes.ts';
 import { type IndexShape, type Scope, updateBytes } from './live-index.ts';

@@ -7,7 +7,7 @@ import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { CountedTag } from '../../partition/store/tag-counts.ts';
 import { type OldTuple, TupleIndex } from '../../partition/store/tuple-index.ts';
 import { type TupleStore, totalOf } from '../../partition/store/tuple-store.ts';
-import { rowBytes, skippedRowBytes } from './comparison-budget.ts';
+import { rowBytes, skippedRowBytes } from './comparison-costs.ts';
 
 /** Adding or removing a row costs as much as comparing this many bytes, in addition to its keys. */
 export const updateBytes: number = 6 * rowBytes;

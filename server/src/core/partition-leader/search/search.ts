@@ -10,7 +10,7 @@ import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts'
 import { numberIn, numberInScanned } from '../../partition/store/numbers.ts';
 import { comparePositions } from '../../partition/store/order.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
-import { rowBytes, skippedRowBytes } from './comparison-budget.ts';
+import { rowBytes, skippedRowBytes } from './comparison-costs.ts';
 import { FirstMatches } from './first-matches.ts';
 import type { IndexChoice } from './index-choice.ts';
 import type { SlicedSearch } from './searches.ts';

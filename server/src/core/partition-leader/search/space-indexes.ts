@@ -12,7 +12,7 @@ import type { FieldMask } from '../../partition/store/field-mask.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { OldTuple } from '../../partition/store/tuple-index.ts';
 import { totalOf } from '../../partition/store/tuple-store.ts';
-import { rowBytes } from './comparison-budget.ts';
+import { rowBytes } from './comparison-costs.ts';
 import { type IndexShape, LiveIndex } from './live-index.ts';
 
 /** If there is room, an index is built when searches have wasted this many scans. So one full scan is enough. */

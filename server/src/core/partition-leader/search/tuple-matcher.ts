@@ -10,7 +10,7 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import { comparePositions } from '../../partition/store/order.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { TupleIndex } from '../../partition/store/tuple-index.ts';
-import { rowBytes } from './comparison-budget.ts';
+import { rowBytes } from './comparison-costs.ts';
 import {
   type Conditions,
   conditionsOf,

@@ -14,7 +14,7 @@ import {
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
-import { rowBytes } from './comparison-budget.ts';
+import { rowBytes } from './comparison-costs.ts';
 import { compareRanked, isEarlier } from './ranked-list.ts';
 import { RankedTree, type TreeItem, TreeNode } from './ranked-tree.ts';
 

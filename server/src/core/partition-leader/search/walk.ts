@@ -3,7 +3,7 @@ import { MATCHES, type Template } from '@tuplet/proto';
 import type { SetMap } from '../../../base/set-map.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { TupleStore } from '../../partition/store/tuple-store.ts';
-import { rowBytes } from './comparison-budget.ts';
+import { rowBytes } from './comparison-costs.ts';
 import type { IndexChoice } from './index-choice.ts';
 
 /** Decides whether a row is compared at all. Must be faster than comparing. */

@@ -1,5 +1,5 @@
 /**
- * Sessions at the leader of a partition (protocol S1 to S4). `Admission` finds out whether the
+ * Sessions at the leader of a partition (protocol S1 to S4). `SessionGate` finds out whether the
  * partition can serve a session, and `SessionHome` manages the sessions that have their home here.
  */
 
@@ -61,7 +61,7 @@ interface Asking {
  * S1, S3: checks that a session exists before the partition serves it. Requests wait (are _parked_)
  * until its home has answered that it is open.
  */
-export class Admission {
+export class SessionGate {
   readonly #context: LeaderContext;
   readonly #resume: (parked: Parked) => void;
   readonly #asking = new Map<SessionId, Asking>();

@@ -28,12 +28,12 @@ import { nameOf } from '../../partition/store/intents.ts';
 import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
-import { ageOfNow, type Changes, type SentChange } from '../tuples/changes.ts';
+import { ageOfNow, type ChangeProposer, type SentChange } from '../tuples/change-proposer.ts';
 import type { LaterStages } from '../tuples/pipeline-stages.ts';
 import { withoutMovedClaims, withoutOtherHolders } from './moved-claims.ts';
 import { numberWrites } from './number-writes.ts';
+import type { PartPreparer, PartRequest, ReadyPart } from './part-preparer.ts';
 import { Participant } from './participant.ts';
-import type { PartRequest, Parts, ReadyPart } from './parts.ts';
 
 const stillSplitting: RequestRejection = {
   reason: 'NO_LEADER',
@@ -81,8 +81,8 @@ interface Attempt {
 export class Coordinator {
   readonly participant: Participant;
   readonly #context: LeaderContext;
-  readonly #parts: Parts;
-  readonly #changes: Changes;
+  readonly #parts: PartPreparer;
+  readonly #changes: ChangeProposer;
   readonly #stages: LaterStages;
   /** T5: the attempts that have asked partitions to prepare, and can still commit. By their counters. */
   readonly #open = new Map<number, Attempt>();
@@ -90,7 +90,12 @@ export class Coordinator {
   readonly #aborting = new Set<string>();
   #counter = 0;
 
-  constructor(context: LeaderContext, parts: Parts, changes: Changes, stages: LaterStages) {
+  constructor(
+    context: LeaderContext,
+    parts: PartPreparer,
+    changes: ChangeProposer,
+    stages: LaterStages,
+  ) {
     this.#context = context;
     this.#parts = parts;
     this.#changes = changes;
@@ -394,7 +399,7 @@ export class Coordinator {
       );
   }
 
-  /** T6. */
+  /** T6: a part has rejected the transaction for good. The home logs that, so that a retry gets the same answer. */
   #veto(attempt: Attempt, veto: StoredRejection): void {
     const { sent, own, prepared } = attempt;
     this.#stopAsking(attempt);

@@ -10,7 +10,7 @@ import { rejectionOfMemory } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOfChanges } from '../context/message-bytes.ts';
 import { noReadSet, type OpenRead, useOf } from '../context/open-reads.ts';
-import { Run } from './run.ts';
+import { PlannedRun } from './planned-run.ts';
 
 /** More changes cannot fit into the message of a commit. The factor allows for their longer encoding here. In bytes. */
 const keptBytesMax = 2 * limits.messageBytesMax;
@@ -22,7 +22,7 @@ const tooLarge: RequestRejection = {
 };
 
 interface KeptRun {
-  readonly run: Run;
+  readonly run: PlannedRun;
   /** Checks can be guessed, so only this user can continue it. */
   readonly user: string | undefined;
   /** Each holds a part of its memory. */
@@ -44,7 +44,7 @@ export class KeptRuns {
     const { openReads } = this.#context;
     const flushed = transaction.flushed ?? openReads.idOf(this.#open(space, transaction));
     const run = this.runOf(space, merge(transaction, { flushed }));
-    const rejection = run instanceof Run ? run.hasConflict && conflict : run;
+    const rejection = run instanceof PlannedRun ? run.hasConflict && conflict : run;
     if (rejection && transaction.flushed === undefined) openReads.closeAll(space, [flushed]);
     this.#context.answer(
       from,
@@ -56,10 +56,10 @@ export class KeptRuns {
   }
 
   /** The run of a read, with all its changes. Without a flush, it serves only this read. */
-  runOf(space: SpaceId, transaction: Reading): Run | RequestRejection {
+  runOf(space: SpaceId, transaction: Reading): PlannedRun | RequestRejection {
     const { changes, earlier, flushed, user } = transaction;
     if (flushed === undefined) {
-      const run = new Run(this.#context, space, false);
+      const run = new PlannedRun(this.#context, space, false);
       run.add(changes, earlier);
       return run;
     }
@@ -88,7 +88,12 @@ export class KeptRuns {
   #open(space: SpaceId, { user, readOnlyUser }: Reading): OpenRead {
     const { openReads, charges } = this.#context;
     const read = openReads.open(space, noReadSet, readOnlyUser);
-    const kept = { run: new Run(this.#context, space, true), user, charged: [], bytes: 0 };
+    const kept = {
+      run: new PlannedRun(this.#context, space, true),
+      user,
+      charged: [],
+      bytes: 0,
+    };
     this.#all.set(read, kept);
     read.onEnded = () => {
       this.#all.delete(read);

@@ -11,13 +11,13 @@ import { partWork } from '../../partition/entry-work.ts';
 import { nameOf } from '../../partition/store/intents.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
 import { rejectionOfSpace } from '../context/admission.ts';
-import { awaitClient } from '../context/awaiting.ts';
 import { growthOfIntent } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { awaitClient } from '../context/park-call.ts';
 import { askAgainMs } from '../context/ports.ts';
 import { eventOrderLock } from './event-order.ts';
 import { withoutMovedClaims } from './moved-claims.ts';
-import type { PartRequest, Parts, ReadyPart } from './parts.ts';
+import type { PartPreparer, PartRequest, ReadyPart } from './part-preparer.ts';
 
 /** A part stops waiting if its home has not repeated the request for this long, in ms. */
 const silenceMsMax = 5 * askAgainMs;
@@ -44,7 +44,7 @@ export class Participant {
   /** Whether the partition is about to split, and so takes no new intents. */
   isPaused = false;
   readonly #context: LeaderContext;
-  readonly #parts: Parts;
+  readonly #parts: PartPreparer;
   readonly #send: (verdict: Verdict, message: Prepare) => void;
   /** The parts without a vote, by the name of their attempt. */
   readonly #preparing = new Map<string, Preparing>();
@@ -56,7 +56,7 @@ export class Participant {
   /** `send` passes a vote to its home. */
   constructor(
     context: LeaderContext,
-    parts: Parts,
+    parts: PartPreparer,
     send: (verdict: Verdict, message: Prepare) => void,
   ) {
     this.#context = context;
@@ -271,7 +271,7 @@ export class Participant {
     this.#send(verdict, request.message);
   }
 
-  /** T10. */
+  /** T10: asks the home of an intent to abort it, so that an older transaction need not wait for it. */
   wound(intent: Intent): void {
     if (this.#wounded.has(intent)) return;
     this.#wounded.add(intent);

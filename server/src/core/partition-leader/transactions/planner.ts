@@ -18,7 +18,7 @@ import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Obstacle, Plan } from '../../partition/transactions/plan.ts';
 import { fieldMismatch } from '../context/field-checks.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { lookupBytes, rowBytes } from '../search/comparison-budget.ts';
+import { lookupBytes, rowBytes } from '../search/comparison-costs.ts';
 import { tagKeys } from '../search/conditions.ts';
 import type { SearchCaller } from '../search/searches.ts';
 import { rejectionWithoutMatch } from './increments.ts';

@@ -43,18 +43,18 @@ import {
   rejectionOfMemory,
   spaceDropped,
 } from '../context/admission.ts';
-import { awaitIntents, queuesOfSpace } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
 import { noReadSet, type OpenRead, type ReadSet, useOf } from '../context/open-reads.ts';
-import { countAnswerRow, rowBytes } from '../search/comparison-budget.ts';
+import { awaitIntents, queuesOfSpace } from '../context/park-call.ts';
+import { countAnswerRow, rowBytes } from '../search/comparison-costs.ts';
 import { everything } from '../search/conditions.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import { SortedRange } from '../search/sorted-range.ts';
 import type { RowFilter } from '../search/walk.ts';
 import { endingJobs } from '../tuples/ending-jobs.ts';
-import { Finder, type Found as Finding } from '../tuples/finder.ts';
+import { type Found as Finding, FreeMatchFinder } from '../tuples/free-match-finder.ts';
 import { rankOf } from '../tuples/rank.ts';
 import { type KeyedRow, knownCount, lookUp } from '../tuples/reads.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
@@ -64,7 +64,7 @@ import { namesStrictTag, withoutBounds } from '../waiters/needs.ts';
 import { fingerprintOf } from '../waiters/waiter-searches.ts';
 import type { Visitor, WaitingTransactions } from '../waiters/waiting-transactions.ts';
 import { KeptRuns } from './kept-runs.ts';
-import { type OwnChanges, Run } from './run.ts';
+import { type OwnChanges, PlannedRun } from './planned-run.ts';
 import type { Subject } from './subjects.ts';
 
 /** A reservation lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
@@ -99,7 +99,7 @@ interface PendingRead {
 
 /** The changes of a transaction as one of its reads sees them. */
 interface View extends OwnChanges {
-  readonly run: Run;
+  readonly run: PlannedRun;
   readonly subject: Subject;
 }
 
@@ -154,7 +154,7 @@ export class TransactionReads {
     }
     this.#pending.set(callKey(from, message.call), call);
     const run = takes && this.runs.runOf(space, transaction);
-    if (run instanceof Run) this.#context.openReads.keepOnly(space, age, run.takes);
+    if (run instanceof PlannedRun) this.#context.openReads.keepOnly(space, age, run.takes);
     if (transaction.takes && transaction.conflicts === 0) this.#plan(call);
     else this.#awaitTurn(call);
     if (!call.isOver) this.#context.charges.set(call, chargeOf(message, useOf(transaction)));
@@ -233,7 +233,7 @@ export class TransactionReads {
     const { space, transaction, message } = call;
     // A definition can change while the read waits, so get the run only now.
     const run = this.runs.runOf(space, transaction);
-    if (!(run instanceof Run)) {
+    if (!(run instanceof PlannedRun)) {
       this.#fail(call, run);
       return;
     }
@@ -447,7 +447,7 @@ export class TransactionReads {
     const isOpen = (row: Row): boolean =>
       isUnchanged(row) &&
       !(transaction.willWait && this.#waiters.isOnItsWay(visitor, state.tuples.idOf(row)));
-    const choose = (using: Finder): Choice | undefined =>
+    const choose = (using: FreeMatchFinder): Choice | undefined =>
       this.#withOwnReservation(call, () => findChoice(using, query, isOpen));
     const atOnce = order === undefined ? choose(finder) : undefined;
     if (atOnce !== undefined) {
@@ -477,11 +477,11 @@ export class TransactionReads {
     { visitor, transaction, serial }: PendingRead,
     { min, max }: Query,
     view: View,
-  ): Finder {
+  ): FreeMatchFinder {
     const { handsOver, isOnlyPartition } = transaction;
     const gone = flatMap(view.drafts, ({ row, isTaken }) => (isTaken ? row : []));
     const reserved = new Set(visitor.waiter?.reservation?.scope.tuples);
-    return new Finder(this.#context, {
+    return new FreeMatchFinder(this.#context, {
       isAhead: aheadOf(visitor),
       isBehind: (other, tuple) => !reserved.has(tuple) && this.#waiters.isBehind(visitor, other),
       // G4: the transaction may need all its tuples. But several partitions would compete for the same share.
@@ -629,7 +629,7 @@ export class TransactionReads {
   }
 
   #awaitsReceipt(call: PendingRead, query: Query): boolean {
-    const finder = new Finder(this.#context);
+    const finder = new FreeMatchFinder(this.#context);
     return finder.awaitReceipt(query, call.arrivalMs, undefined, () => this.#plan(call));
   }
 
@@ -842,7 +842,7 @@ function reservationMsOf({ conflicts, lastAttemptMs = 0 }: Reading): number {
 }
 
 /** Undefined if that needs more than one turn. */
-function findChoice(finder: Finder, query: Query, filter: RowFilter): Choice | undefined {
+function findChoice(finder: FreeMatchFinder, query: Query, filter: RowFilter): Choice | undefined {
   const free = finder.free(query, filter)?.tuples;
   if (free === undefined) return undefined;
   if (free.length === query.max) return { free, more: undefined };

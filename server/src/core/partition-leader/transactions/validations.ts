@@ -5,9 +5,9 @@ import type { Validate } from '../../../schema/gen/coordination.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
 import type { Footprint } from '../../partition/store/intents.ts';
 import { lockedTooLong } from '../context/admission.ts';
-import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead } from '../context/open-reads.ts';
+import { awaitIntents } from '../context/park-call.ts';
 import { type CallWaiters, retryOf, runAgain } from '../waiters/call-waiters.ts';
 import type { WaitingTransactions } from '../waiters/waiting-transactions.ts';
 

@@ -9,10 +9,10 @@ import type { Query } from '../../../schema/gen/coordination.ts';
 import type { Effect, Intent } from '../../../schema/gen/log.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
 import { noRow } from '../../partition/store/rows.ts';
-import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { awaitIntents } from '../context/park-call.ts';
 import { mayOverlap } from '../search/conditions.ts';
-import { WaitingTake } from './waiter.ts';
+import { WaitingTake } from './waiting-calls.ts';
 
 /** An intent that a take must wait for, unless it needs only older tuples. */
 export interface EarlierIntent {

@@ -7,7 +7,7 @@ import { canBeTaken, isLeftToWorkers } from '../../partition/jobs/job-life.ts';
 import { jobsWork } from '../../partition/jobs/job-work.ts';
 import { batches } from '../../partition/store/batches.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { Finder } from './finder.ts';
+import { FreeMatchFinder } from './free-match-finder.ts';
 
 const offsets = new FieldOffsets();
 
@@ -28,7 +28,7 @@ export function endingJobs(
   };
   if (!found.some(isEnding)) return undefined;
   const plain = { ...query, min: 1, max: limits.batchTuplesMax, claim: undefined };
-  const all = new Set([...found, ...(new Finder(context).free(plain)?.tuples ?? [])]);
+  const all = new Set([...found, ...(new FreeMatchFinder(context).free(plain)?.tuples ?? [])]);
   const [batch] = batches(limits, [...all].filter(isEnding), (id) => jobsWork(state, [id]));
   return batch;
 }

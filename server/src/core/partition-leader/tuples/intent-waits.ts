@@ -5,11 +5,11 @@
 import type { Template } from '@tuplet/proto';
 import { merge } from '../../../base/collections.ts';
 import { type CallId, callKey, type RouterId, type SpaceId } from '../../../base/ids.ts';
-import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { awaitIntents } from '../context/park-call.ts';
 import type { SearchCaller } from '../search/searches.ts';
 import { noScope, type Reservation } from '../wait-queue/reservations.ts';
-import { ageOfNow } from './changes.ts';
+import { ageOfNow } from './change-proposer.ts';
 
 /** A read delays new intents for at most this long at a time, in ms, even if the home of an intent is down. */
 const reservationMsMax = 2_000;

@@ -9,7 +9,7 @@ import type { CommitChange, Query, Stage } from '../../../schema/gen/coordinatio
 import { claimExists } from '../../partition/jobs/job-life.ts';
 import { matchStub, stubOf } from '../../partition/store/stub.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import type { Finder } from './finder.ts';
+import type { FreeMatchFinder } from './free-match-finder.ts';
 
 /** How many growing stages a partition remembers for a space. Each needs up to 5 KiB. */
 const stagesMax = 16;
@@ -32,11 +32,11 @@ interface Pipelines {
 /** Remembers which jobs grow. Like fair sharing, it only changes the order, and needs no log entry. */
 export class LaterStages {
   readonly #context: LeaderContext;
-  readonly #finder: Finder;
+  readonly #finder: FreeMatchFinder;
   readonly #spaces = new Map<SpaceId, Pipelines>();
   readonly #offsets = new FieldOffsets();
 
-  constructor(context: LeaderContext, finder: Finder) {
+  constructor(context: LeaderContext, finder: FreeMatchFinder) {
     this.#context = context;
     this.#finder = finder;
   }

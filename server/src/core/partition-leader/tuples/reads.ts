@@ -26,16 +26,16 @@ import {
   rejectionOfMemory,
   spaceDropped,
 } from '../context/admission.ts';
-import { awaitIntents } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { countAnswerRow, lookupBytes, rowBytes } from '../search/comparison-budget.ts';
+import { awaitIntents } from '../context/park-call.ts';
+import { countAnswerRow, lookupBytes, rowBytes } from '../search/comparison-costs.ts';
 import { everything } from '../search/conditions.ts';
 import type { Search, SearchQuery } from '../search/search.ts';
 import type { SearchCaller } from '../search/searches.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
 import { type IntentWait, IntentWaits, type WaitEnd } from './intent-waits.ts';
 import { accepts, SkippedTuples } from './skipped-tuples.ts';
-import { WaitingCall } from './waiter.ts';
+import { WaitingCall } from './waiting-calls.ts';
 
 /** Reads of the same tuple share a copy if it has at least this many bytes. */
 const sharedBytesMin = 16 * 1_024;

@@ -7,7 +7,7 @@ import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { described, rowContentBytes } from '../../partition/jobs/described.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { rowBytes } from '../search/comparison-budget.ts';
+import { rowBytes } from '../search/comparison-costs.ts';
 
 /** Memory for the copies of one space, in bytes. It holds two of the largest requests, or 10,000 small tuples. */
 const copiesBytesMax = 8 * 1_024 * 1_024;

@@ -36,20 +36,26 @@ import { storedOutcome } from '../../partition/apply.ts';
 import type { OperationOutcome } from '../../partition/outcome.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import { minTooLarge, rejectionOfMemory, rejectionOfTake } from '../context/admission.ts';
-import { awaitIntents, queuesOfSpace } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { awaitIntents, queuesOfSpace } from '../context/park-call.ts';
 import type { Settle } from '../context/ports.ts';
-import { rowBytes } from '../search/comparison-budget.ts';
+import { rowBytes } from '../search/comparison-costs.ts';
 import { isBefore } from '../search/ranked-list.ts';
-import type { Service, Verdict, Waiter } from '../wait-queue/lane.ts';
+import type { Fit, Service, Waiter } from '../wait-queue/lane.ts';
 import { type IsAhead, noScope } from '../wait-queue/reservations.ts';
 import { earlierIntent } from './earlier-intents.ts';
 import { endingJobs, isMisfit } from './ending-jobs.ts';
-import { Finder, type Found, judgeForTake } from './finder.ts';
+import { type Found, FreeMatchFinder, judgeForTake } from './free-match-finder.ts';
 import { LaterStages } from './pipeline-stages.ts';
 import { isByAge, rankOf } from './rank.ts';
 import { TakeSearch } from './take-search.ts';
-import { nextStates, noTuples, type WaiterState, WaitingTake, WaitingTakes } from './waiter.ts';
+import {
+  nextStates,
+  noTuples,
+  type WaiterState,
+  WaitingTake,
+  WaitingTakes,
+} from './waiting-calls.ts';
 
 /**
  * An offer lasts at least this long, in ms (protocol W3). Much longer than a usual round trip.
@@ -78,7 +84,7 @@ const reservationLost = {
 export class Takes implements Service<WaitingTake> {
   readonly stages: LaterStages;
   readonly #context: LeaderContext;
-  readonly #finder: Finder;
+  readonly #finder: FreeMatchFinder;
   readonly #all = new WaitingTakes();
   #openOffers = 0;
   #offerCount = 0;
@@ -97,7 +103,7 @@ export class Takes implements Service<WaitingTake> {
 
   constructor(context: LeaderContext) {
     this.#context = context;
-    this.#finder = new Finder(context);
+    this.#finder = new FreeMatchFinder(context);
     this.stages = new LaterStages(context, this.#finder);
   }
 
@@ -270,7 +276,7 @@ export class Takes implements Service<WaitingTake> {
 
   // What the wait queue asks.
 
-  judge(waiter: WaitingTake, row: Row): Verdict {
+  judge(waiter: WaitingTake, row: Row): Fit {
     return judgeForTake(this.#context, waiter, row, false, aheadOf(waiter));
   }
 
@@ -397,14 +403,14 @@ export class Takes implements Service<WaitingTake> {
 
   // The steps of one take.
 
-  #finderFor(waiter: WaitingTake): Finder {
+  #finderFor(waiter: WaitingTake): FreeMatchFinder {
     const { reservations, state } = this.#context;
     const isAlone = !reservations.hasScopes && state.intents.count === 0;
     if (isAlone && !state.definitions.hasStrict(waiter.space)) return this.#finder;
     // In the queue, it is behind whichever waiter the queue would choose instead.
     const isBehind = (other: Waiter): boolean =>
       waiter.lane === undefined ? isBefore(other, waiter) : other.lane !== waiter.lane;
-    return new Finder(this.#context, {
+    return new FreeMatchFinder(this.#context, {
       isAhead: aheadOf(waiter),
       isBehind,
       arrival: waiter.serial,
@@ -666,7 +672,7 @@ export class Takes implements Service<WaitingTake> {
     waiter.state = state;
   }
 
-  /** W3. */
+  /** W3: reserves the tuples until the router has chosen among the offers of all partitions. */
   #beginOffer(waiter: WaitingTake, tuples: readonly TupleId[]): void {
     const { reservations, nowMs } = this.#context;
     this.#openOffers += 1;

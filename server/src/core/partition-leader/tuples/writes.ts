@@ -4,16 +4,16 @@ import type { HandOver, NewTuple } from '../../../schema/gen/log.ts';
 import { footprintOfWrites } from '../../partition/transactions/commit.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { aheadOf } from '../wait-queue/reservations.ts';
-import { ageOfNow, type Changes, type SentChange } from './changes.ts';
+import { ageOfNow, type ChangeProposer, type SentChange } from './change-proposer.ts';
 import type { Takes } from './takes.ts';
-import type { WaitingTake } from './waiter.ts';
+import type { WaitingTake } from './waiting-calls.ts';
 
 export class Writes {
   readonly #context: LeaderContext;
   readonly #takes: Takes;
-  readonly #changes: Changes;
+  readonly #changes: ChangeProposer;
 
-  constructor(context: LeaderContext, takes: Takes, changes: Changes) {
+  constructor(context: LeaderContext, takes: Takes, changes: ChangeProposer) {
     this.#context = context;
     this.#takes = takes;
     this.#changes = changes;

@@ -14,11 +14,11 @@ import { boundedSide, type Threshold } from './thresholds.ts';
  * What a tuple means to a waiter that it matches. `fits`: it can be served. `busy`: it will be, when the tuple is
  * released. `lacks`: it needs more. `none`: it has no use for the tuple.
  */
-export type Verdict = 'fits' | 'busy' | 'lacks' | 'none';
+export type Fit = 'fits' | 'busy' | 'lacks' | 'none';
 
 /** Serves one kind of waiter. A waiter that gets its tuples must leave the queue. */
 export interface Service<W extends Waiter = Waiter> {
-  judge(waiter: W, row: Row): Verdict;
+  judge(waiter: W, row: Row): Fit;
   /** It is the turn of this waiter, and the row fits. */
   serve(waiter: W, row: Row): void;
   /** It may have missed a match, and must search. */

@@ -9,7 +9,7 @@ import { SetMap } from '../../../base/set-map.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
-import { rowBytes } from '../search/comparison-budget.ts';
+import { rowBytes } from '../search/comparison-costs.ts';
 import type { Queue } from '../search/queues/queue.ts';
 import type { Queues } from '../search/queues/queues.ts';
 import { compareRanked } from '../search/ranked-list.ts';

@@ -10,7 +10,7 @@ import { templateOf } from '../../partition/jobs/wait-table.ts';
 import { rejectionOfFields } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
-import { lookupBytes } from '../search/comparison-budget.ts';
+import { lookupBytes } from '../search/comparison-costs.ts';
 import type { TransactionWaiter, Waker } from './transaction-waiter.ts';
 import { rankOfPlace, type WaitingTransactions } from './waiting-transactions.ts';
 

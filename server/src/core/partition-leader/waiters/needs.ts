@@ -12,7 +12,7 @@ import {
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { EarlierIncrement } from '../../../schema/gen/log.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
-import { rowBytes } from '../search/comparison-budget.ts';
+import { rowBytes } from '../search/comparison-costs.ts';
 import { tagKeys } from '../search/conditions.ts';
 import { plus } from '../wait-queue/pending-amounts.ts';
 import { boundedSide } from '../wait-queue/thresholds.ts';

@@ -13,7 +13,7 @@ import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { ClaimKey, Need, Place } from '../../../schema/gen/log.ts';
 import { templateOf } from '../../partition/jobs/wait-table.ts';
-import { rowBytes } from '../search/comparison-budget.ts';
+import { rowBytes } from '../search/comparison-costs.ts';
 import type { Link, Ranked } from '../search/ranked-list.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import type { FairShare } from '../wait-queue/fair-shares.ts';

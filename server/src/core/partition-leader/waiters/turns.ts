@@ -7,10 +7,10 @@ import type { Slot, TupleId } from '../../../base/ids.ts';
 import type { EarlierIncrement } from '../../../schema/gen/log.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { lookupBytes } from '../search/comparison-budget.ts';
+import { lookupBytes } from '../search/comparison-costs.ts';
 import { compareRanked } from '../search/ranked-list.ts';
-import { judgeForTake } from '../tuples/finder.ts';
-import type { Service, Verdict } from '../wait-queue/lane.ts';
+import { judgeForTake } from '../tuples/free-match-finder.ts';
+import type { Fit, Service } from '../wait-queue/lane.ts';
 import type { Amount } from '../wait-queue/pending-amounts.ts';
 import { noScope, type Reservation } from '../wait-queue/reservations.ts';
 import { amountOf } from './needs.ts';
@@ -98,7 +98,7 @@ export class Turns implements Service<TransactionWaiter> {
 
   // What the wait queue asks
 
-  judge(waiter: TransactionWaiter, row: Row): Verdict {
+  judge(waiter: TransactionWaiter, row: Row): Fit {
     if (waiter.search !== undefined || this.#groups.skips(waiter)) return 'none';
     const verdict = waiter.takes
       ? judgeForTake(this.#context, waiter, row, waiter.query.max > 1)
@@ -106,7 +106,7 @@ export class Turns implements Service<TransactionWaiter> {
     return verdict !== 'none' && waiter.keepsUntilMs !== undefined ? 'lacks' : verdict;
   }
 
-  #judgeRecord(waiter: TransactionWaiter, row: Row): Verdict {
+  #judgeRecord(waiter: TransactionWaiter, row: Row): Fit {
     const { state, locks, reservations, waitQueue } = this.#context;
     const tuple = state.tuples.idOf(row);
     const bytes = state.tuples.bytesOf(row);

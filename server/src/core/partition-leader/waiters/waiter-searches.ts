@@ -3,9 +3,9 @@ import { Fifo } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { type Row, untakenStates } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { rowBytes } from '../search/comparison-budget.ts';
+import { rowBytes } from '../search/comparison-costs.ts';
 import type { SlicedSearch } from '../search/searches.ts';
-import { Finder, type Found } from '../tuples/finder.ts';
+import { type Found, FreeMatchFinder } from '../tuples/free-match-finder.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
 import type { TransactionWaiter } from './transaction-waiter.ts';
 
@@ -48,7 +48,7 @@ export class WaiterSearches {
   findTuples(waiter: TransactionWaiter): void {
     const { queues, waitQueue } = this.#context;
     const { query } = waiter;
-    const finder = new Finder(this.#context, {
+    const finder = new FreeMatchFinder(this.#context, {
       isAhead: () => true,
       isBehind: (other) => other !== waiter,
       needed: query.max,

@@ -15,7 +15,7 @@ import type { GridParts } from './definitions.ts';
 import { isWidening, NamedFields } from './fields.ts';
 import { UniqueKeys } from './unique-keys.ts';
 
-type Parts = Pick<GridParts, 'definitions'>;
+type DefinedState = Pick<GridParts, 'definitions'>;
 
 /** A tuple counts as this many bytes more than it has, so that a slice has at most 4,096 of them. */
 const rowOverheadBytes = 256;
@@ -131,7 +131,7 @@ export class Preparation implements ContentObserver {
 
 /** The index that a new definition can take over, because its tags already have this unique key. */
 export function existingKeys(
-  { definitions }: Parts,
+  { definitions }: DefinedState,
   space: SpaceId,
   definition: Definition,
 ): UniqueKeys | undefined {
@@ -139,12 +139,12 @@ export function existingKeys(
   return before && hasKeyOf(before.definition, definition) ? before.keys : undefined;
 }
 
-export function needsIndex(state: Parts, space: SpaceId, definition: Definition): boolean {
+export function needsIndex(state: DefinedState, space: SpaceId, definition: Definition): boolean {
   return definition.isUnique && existingKeys(state, space, definition) === undefined;
 }
 
 /** Whether present tuples can contradict a definition. */
-export function needsCheck(state: Parts, space: SpaceId, definition: Definition): boolean {
+export function needsCheck(state: DefinedState, space: SpaceId, definition: Definition): boolean {
   const present = state.definitions.ofTag(space, definition.tags[0] ?? null)?.definition.fields;
   return !isWidening(present ?? [], definition.fields) || needsIndex(state, space, definition);
 }

@@ -149,7 +149,7 @@ export function placeholderOf(stub: Uint8Array): Uint8Array {
 }
 
 /** Whether a template matches. Undefined if only the whole tuple can tell. */
-type Verdict = boolean | undefined;
+type StubMatch = boolean | undefined;
 
 /** Compares a template with the stub whose fields are in `fields`. */
 export function matchStub(
@@ -157,8 +157,8 @@ export function matchStub(
   stub: Uint8Array,
   fields: FieldOffsets,
   meter: Meter,
-): Verdict {
-  let verdict: Verdict = false;
+): StubMatch {
+  let verdict: StubMatch = false;
   for (const pattern of alternatives) {
     const one = matchFields(pattern, stub, fields, meter);
     if (one === true) return true;
@@ -172,12 +172,12 @@ function matchFields(
   stub: Uint8Array,
   fields: FieldOffsets,
   meter: Meter,
-): Verdict {
+): StubMatch {
   if (fields.arity < matchers.length || (!rest && fields.arity > matchers.length)) return false;
   const kind = matchers[0]?.kind;
   if (kind !== 'actual' && kind !== 'any-of' && reservedTagOf(stub, fields) !== undefined)
     return false;
-  let verdict: Verdict = true;
+  let verdict: StubMatch = true;
   for (let at = 0; at < fields.arity && verdict !== false; at += 1) {
     const matcher = matchers[at] ?? padded[at - matchers.length];
     if (matcher === undefined) break;
@@ -186,7 +186,7 @@ function matchFields(
   return verdict;
 }
 
-function both(one: Verdict, other: Verdict): Verdict {
+function both(one: StubMatch, other: StubMatch): StubMatch {
   return one === false || other === false ? false : one && other;
 }
 
@@ -196,7 +196,7 @@ function matchPart(
   start: number,
   end: number,
   meter: Meter,
-): Verdict {
+): StubMatch {
   if (isComplete(stub, start)) return matchValue(matcher, stub, start, end, meter);
   const kind = stub[start];
   const content = contentStart(stub, start);
@@ -239,8 +239,8 @@ function matchElements(
   start: number,
   end: number,
   meter: Meter,
-): Verdict {
-  let verdict: Verdict = true;
+): StubMatch {
+  let verdict: StubMatch = true;
   let count = 0;
   for (let at = start; at < end; at = endOf(stub, at), count += 1) {
     const matcher = list.kind === 'list' ? list.pattern.matchers[count] : list.matcher;
@@ -258,8 +258,8 @@ function matchEntries(
   start: number,
   end: number,
   meter: Meter,
-): Verdict {
-  let verdict: Verdict = true;
+): StubMatch {
+  let verdict: StubMatch = true;
   let count = 0;
   for (let at = start; at < end; at = endOf(stub, at)) {
     const wanted = entries[count];

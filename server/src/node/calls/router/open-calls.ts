@@ -29,10 +29,9 @@ export interface OpenCall {
   /** What the call counts in that account, in bytes, and for what. */
   readonly accountBytes: number;
   readonly use: Use;
-  /**
-   * When the wait ends. Undefined if it has no limit, or has ended. `noWait` if the call does not
-   * wait. (Infinity would cost memory: V8 allocates an object for it.)
-   */
+  /** Whether it began as a call that waits. The deadlines of the others are in a queue of the router. */
+  readonly waits: boolean;
+  /** When the wait ends. Undefined if it has no limit, or has ended. V8 would allocate an object for Infinity. */
   waitEndMs: number | undefined;
   isCancelled: boolean;
   /** Why the router ends the call. Undefined if the client cancelled it. */
@@ -57,9 +56,6 @@ export interface WaitingGroup {
 
 /** Maximum size of a template in the report of waiting calls, in bytes. Others are left out. */
 const waitingTemplateBytesMax = 4 * 1_024;
-
-/** The `waitEndMs` of calls that do not wait. Their deadline is in a queue of the router. */
-export const noWait = 0;
 
 /**
  * Keeps the open calls by number, and counts them in the accounts of their users. They are also linked in the order in which
@@ -129,8 +125,8 @@ export class OpenCalls {
   waitingBySpace(): Map<SpaceId, number> {
     const counts = new Map<SpaceId, number>();
     for (let open = this.#first; open !== undefined; open = open.next) {
-      const { call, request, waitEndMs, listener } = open;
-      if (waitEndMs === noWait || call.query === undefined || listener.isInternal) continue;
+      const { call, request, waits, listener } = open;
+      if (!waits || call.query === undefined || listener.isInternal) continue;
       if (call.query.template === undefined && request.kind !== 'commit') continue;
       const { space } = call.query;
       counts.set(space, (counts.get(space) ?? 0) + 1);
@@ -143,8 +139,8 @@ export class OpenCalls {
     const groups = new Map<string, Map<Template, WaitingGroup>>();
     let count = 0;
     for (let open = this.#first; open !== undefined; open = open.next) {
-      const { call, beganMs, listener, waitEndMs } = open;
-      if (waitEndMs === noWait || call.query?.template === undefined) continue;
+      const { call, beganMs, listener, waits } = open;
+      if (!waits || call.query?.template === undefined) continue;
       const { space, template } = call.query;
       const { client = '', isInternal } = listener;
       if (isInternal) continue;

@@ -15,7 +15,7 @@ import {
 } from '../../../base/ids.ts';
 import {
   agesPerMs,
-  holdMsMax,
+  backPressureMsMax,
   holdPollMs,
   openBytesMax,
   splitPartitionsMax,
@@ -47,7 +47,7 @@ import { type CallMaker, makeCall } from './create-call.ts';
 import type { Arranger } from './definitions/arrange-call.ts';
 import { LeaderChanges } from './leader-changes.ts';
 import { MapLookupCall } from './map-lookup-call.ts';
-import { noWait, type OpenCall, OpenCalls, type WaitingGroup } from './open-calls.ts';
+import { type OpenCall, OpenCalls, type WaitingGroup } from './open-calls.ts';
 import { failureOfStep } from './procedures/finish-step.ts';
 import { ProcedureCall, ProcedureSteps } from './procedures/procedure.ts';
 import { SearchCall } from './reads/read-calls.ts';
@@ -382,8 +382,7 @@ export class Router {
     const waitMs = 'waitMs' in request ? request.waitMs : 0;
     const now = this.#nowMs;
     const waits = waitMs > 0;
-    const ends = waits && waitMs < Number.POSITIVE_INFINITY;
-    const waitEndMs = ends ? now + waitMs : waits ? undefined : noWait;
+    const waitEndMs = waits && waitMs < Number.POSITIVE_INFINITY ? now + waitMs : undefined;
     const open: OpenCall = {
       number,
       wireNumber: number,
@@ -398,6 +397,7 @@ export class Router {
       account: owner?.account,
       accountBytes: owner === undefined ? 0 : this.#accountBytes(request, bytes),
       use: useOf(request),
+      waits,
       waitEndMs,
       isCancelled: false,
       ending: undefined,
@@ -522,7 +522,7 @@ export class Router {
   /** Whether a call waits for a match, and not only for its answer. */
   waits(number: CallId): boolean {
     const open = this.#calls.get(number);
-    return open !== undefined && open.waitEndMs !== noWait;
+    return open?.waits === true;
   }
 
   /**
@@ -531,7 +531,7 @@ export class Router {
    */
   cancel(number: CallId): void {
     const open = this.#calls.get(number);
-    if (open === undefined || open.waitEndMs === noWait) return;
+    if (open === undefined || !open.waits) return;
     this.#readClock();
     // After a cancel, the call has as much time for its answer as after the end of its wait.
     if (open.waitEndMs !== undefined || !this.#deadlines.has(number))
@@ -691,7 +691,7 @@ export class Router {
       !(open.call instanceof ProcedureCall)
     )
       this.#reads.set(query.space, (this.#reads.get(query.space) ?? 0) + answer.tuples.length);
-    if (open.waitEndMs === noWait) this.#onEnded?.(open.request.kind, tookMs);
+    if (!open.waits) this.#onEnded?.(open.request.kind, tookMs);
     // The call may have got a tuple just before it ended: return that. Replace only the answer
     // "cancelled", because the client did not cancel.
     if (ending === undefined || answer.kind !== 'cancelled') listener(answer, tag, tookMs);
@@ -709,7 +709,7 @@ export class Router {
       if (spaces.dropped(space) !== undefined) this.#reads.delete(space);
     this.#visit(this.#calls.numbers(), (open) => {
       const { query } = open.call;
-      if (open.waitEndMs === noWait || query === undefined || open.ending !== undefined) return;
+      if (!open.waits || query === undefined || open.ending !== undefined) return;
       open.ending = spaces.dropped(query.space);
       if (open.ending !== undefined) this.cancel(open.number);
       else this.#leaveRemoved(open);
@@ -730,10 +730,9 @@ export class Router {
   }
 
   #end(open: OpenCall): void {
-    const { number, waitEndMs } = open;
     this.#calls.delete(open);
-    if (waitEndMs !== noWait) {
-      this.#deadlines.delete(number);
+    if (open.waits) {
+      this.#deadlines.delete(open.number);
       this.charges.release(open);
     }
     if (this.#calls.size === 0) this.#settled?.();
@@ -786,7 +785,7 @@ export class Router {
       this.#schedule();
       if (at === numbers.length) done?.();
       else if (at === end) this.#clock.soon(() => visitFrom(at));
-      else this.#whenReady(this.#overloaded, this.#nowMs + holdMsMax, () => visitFrom(at));
+      else this.#whenReady(this.#overloaded, this.#nowMs + backPressureMsMax, () => visitFrom(at));
     };
     visitFrom(0);
   }
@@ -847,7 +846,7 @@ export class Router {
     this.#nextTimeoutMs = Number.POSITIVE_INFINITY;
     for (const number of this.#calls.numbers()) {
       const open = this.#calls.get(number);
-      if (open?.waitEndMs !== noWait) continue;
+      if (open === undefined || open.waits) continue;
       const usualMs = open.beganMs + callMsMax;
       const dueMs = usualMs > now ? usualMs : open.beganMs + (open.call.timeoutMs ?? callMsMax);
       if (dueMs <= now) open.call.giveUp();

@@ -23,7 +23,7 @@ const watchesPerTickMax = 1_024;
 const unsettledSlack = 16;
 
 /** The place of one job or batch among the `concurrency` of a worker. */
-interface Slot {
+interface WorkerSlot {
   /** How many of its jobs are in each state. */
   readonly counts: Record<JobState, number>;
   /** Whether the batch has failed as a whole. */
@@ -35,7 +35,7 @@ type JobState = 'running' | 'reported' | 'blocked';
 
 export interface AssignedJob {
   readonly assignment: Assignment;
-  readonly slot: Slot;
+  readonly slot: WorkerSlot;
   /** `removed`: the node has ended its claim. */
   state: JobState | 'removed';
   /** The last reason for which the job should end. */
@@ -119,7 +119,7 @@ export class AssignedJobs {
   add(assignments: readonly Assignment[], ping: number | undefined): void {
     const { nowMs, options } = this.#context;
     const counts = { running: 0, reported: 0, blocked: 0 };
-    const slot: Slot = { counts, hasFailed: false };
+    const slot: WorkerSlot = { counts, hasFailed: false };
     if (this.lacksRoom && this.#used >= options.concurrency)
       this.#ended.atSpare = this.#ended.atTake;
     for (const assignment of assignments) {

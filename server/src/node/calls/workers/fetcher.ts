@@ -1,6 +1,7 @@
 /** Claims jobs for the free slots of a worker, and collects them into batches. */
 
 import { errorRow, manyMax } from '@tuplet/proto';
+import { unreachable } from '../../../base/assert.ts';
 import { merge } from '../../../base/collections.ts';
 import type { Cancel } from '../../../base/environment.ts';
 import { originOf, type PartitionId } from '../../../base/ids.ts';
@@ -35,22 +36,26 @@ interface FetcherHost {
   release(jobs: readonly ClaimedJob[]): void;
 }
 
+/** Where a take looks for jobs. */
+type Source =
+  /** In all partitions that can have a match. It waits if none has one. */
+  | {
+      readonly kind: 'everywhere';
+      readonly partitionCount: number;
+      /** Set if results wait for room. The take then gets the jobs that make some. */
+      readonly needsRoom: BlockedResults | undefined;
+    }
+  /** In one partition that had more jobs than the last take could get. It does not wait. */
+  | { readonly kind: 'backlog'; readonly partition: PartitionId }
+  /** It waits in one of several idle partitions. */
+  | ({ readonly kind: 'standby' } & StandbyTake);
+
 interface Take {
-  readonly operation: SessionOperation;
+  readonly source: Source;
   readonly max: number;
-  /** Set if the take asks only one of several partitions. It then waits only on standby. */
-  readonly partition: PartitionId | undefined;
-  readonly standby?: StandbyTake;
-  /** Whether no other partition can have a match. */
-  readonly isOnlyPartition: boolean;
-  /** Whether no other take can begin beside it. */
-  readonly isExclusive: boolean;
-  /** Set if results waited for room when it began. */
-  readonly needsRoom: BlockedResults | undefined;
+  readonly operation: SessionOperation;
   readonly cancel: Cancel;
 }
-
-type TakePlan = Omit<Take, 'operation' | 'cancel'> & { readonly waitMs: number };
 
 export class Fetcher {
   readonly #context: WorkerContext;
@@ -97,7 +102,8 @@ export class Fetcher {
   /** Begins takes for the free slots. */
   fetch(): void {
     // Once there is room, these takes must not get the newest jobs, or wait for every partition.
-    for (const take of this.#takes) if (take.needsRoom && !this.#host.needsRoom()) take.cancel();
+    for (const take of this.#takes)
+      if (roomNeededBy(take.source) && !this.#host.needsRoom()) take.cancel();
     if (this.#isBackingOff || this.#standsBy()) return;
     // The slots of takes on standby must not stay empty while another partition has jobs.
     if (this.#freeBeside(this.#standing) <= 0 || this.#host.needsRoom())
@@ -105,7 +111,8 @@ export class Fetcher {
     while (this.#takes.size < takesMax) {
       const free = this.#freeBeside(this.#standing, this.#takes);
       if (free < this.#shareMin || !this.#sessions.prepare()) return;
-      this.#begin(this.#plan(free));
+      const source = this.#nextSource();
+      this.#begin(source, this.#sizeFor(source, free));
     }
   }
 
@@ -119,7 +126,7 @@ export class Fetcher {
   #freeBeside(...open: ReadonlySet<Take>[]): number {
     let free = this.#host.free();
     for (const takes of open)
-      for (const { max, isExclusive } of takes) free -= isExclusive ? Infinity : max;
+      for (const { source, max } of takes) free -= this.#isExclusive(source) ? Infinity : max;
     return free;
   }
 
@@ -142,33 +149,52 @@ export class Fetcher {
     if (!missing) return false;
     for (const standby of missing) {
       if (!this.#sessions.prepare()) break;
-      this.#standby.begin(standby);
-      const flags = { isOnlyPartition: false, isExclusive: false, needsRoom: undefined };
-      this.#begin(merge(standby, merge(flags, { standby, waitMs: standbyMs })));
+      const source = merge(standby, { kind: 'standby' } as const);
+      this.#standby.begin(source);
+      this.#begin(source, source.max);
     }
     return true;
   }
 
-  #plan(free: number): TakePlan {
-    const { options, nowMs } = this.#context;
-    const { claim } = options;
-    const count = this.#partitions.length;
+  #nextSource(): Source {
+    const partitionCount = this.#partitions.length;
     // The jobs that make room can be in any partition.
     const needsRoom = this.#host.needsRoom();
-    const partition = count === 1 || needsRoom ? undefined : this.#backlogs.next(count, nowMs);
-    // Several takes would share the jobs of a batch, or multiply the offers.
-    const isExclusive = claim.batch !== undefined || (count > 1 && partition === undefined);
-    const share = isExclusive ? free : this.#shareOf(free);
-    const max =
-      claim.batch === undefined ? Math.min(share, manyMax) : this.#batchSize - this.#batch.size;
-    const waitMs = partition === undefined ? this.#batch.leftMs : 0;
-    return { max, partition, isOnlyPartition: count === 1, isExclusive, needsRoom, waitMs };
+    if (partitionCount > 1 && !needsRoom) {
+      const partition = this.#backlogs.next(partitionCount, this.#context.nowMs);
+      if (partition !== undefined) return { kind: 'backlog', partition };
+    }
+    return { kind: 'everywhere', partitionCount, needsRoom };
   }
 
-  #begin(plan: TakePlan): void {
+  /** Whether no other take can begin beside it. Several would share the jobs of a batch, or multiply the offers. */
+  #isExclusive(source: Source): boolean {
+    if (this.#context.options.claim.batch !== undefined) return true;
+    return source.kind === 'everywhere' && source.partitionCount > 1;
+  }
+
+  #sizeFor(source: Source, free: number): number {
+    if (this.#context.options.claim.batch !== undefined) return this.#batchSize - this.#batch.size;
+    return Math.min(this.#isExclusive(source) ? free : this.#shareOf(free), manyMax);
+  }
+
+  #waitMsIn(source: Source): number {
+    switch (source.kind) {
+      case 'everywhere':
+        return this.#batch.leftMs;
+      case 'backlog':
+        return 0;
+      case 'standby':
+        return standbyMs;
+      default:
+        return unreachable(source);
+    }
+  }
+
+  #begin(source: Source, max: number): void {
     const { options, ports } = this.#context;
     const { space, template, claim } = options;
-    const { max, partition, needsRoom, waitMs } = plan;
+    const waitMs = this.#waitMsIn(source);
     this.#host.takeBegins();
     const operation = this.#sessions.beginTake();
     const cancelTimer =
@@ -185,23 +211,24 @@ export class Fetcher {
         max,
         min: 1,
         claim,
-        partition,
-        needsRoom,
+        partition: partitionOf(source),
+        needsRoom: roomNeededBy(source),
       },
       (answer) => {
         cancelTimer?.();
         this.#answered(take, answer);
       },
     );
-    const take = merge(plan, { operation, cancel });
-    (plan.standby === undefined ? this.#takes : this.#standing).add(take);
+    const take = { source, max, operation, cancel };
+    (source.kind === 'standby' ? this.#standing : this.#takes).add(take);
   }
 
   /** Returns whether the take was still open. */
   #end(take: Take, jobs: number): boolean {
     this.#standby.earn(jobs);
-    if (take.standby === undefined || !this.#standing.delete(take)) return this.#takes.delete(take);
-    this.#standby.end(take.standby, jobs);
+    if (take.source.kind !== 'standby') return this.#takes.delete(take);
+    if (!this.#standing.delete(take)) return false;
+    this.#standby.end(take.source, jobs);
     return true;
   }
 
@@ -227,6 +254,7 @@ export class Fetcher {
   }
 
   #found(take: Take, { tuples, backlogs }: Answer & { readonly kind: 'found' }): void {
+    const { source } = take;
     const { session, sequence } = take.operation;
     this.#end(take, tuples.length);
     this.#sessions.taken(
@@ -236,7 +264,7 @@ export class Fetcher {
     const last = tuples.at(-1) as StoredTuple;
     const partition = originOf({ tuple: last.id, revision: last.revision });
     const isEmptied = tuples.length < take.max;
-    this.#hasOneBacklog = !isEmptied && take.isOnlyPartition;
+    this.#hasOneBacklog = !isEmptied && source.kind === 'everywhere' && source.partitionCount === 1;
     this.#backlogs.served(partition, ageOf(last), isEmptied);
     if (backlogs !== undefined) {
       this.#isByAge = backlogs !== 'ranked';
@@ -246,7 +274,7 @@ export class Fetcher {
       return { tuple: stored.id, revision: stored.revision, session, sequence, stored };
     });
     // Semantics 10.4: the next take prefers jobs that make room.
-    if (this.#host.needsRoom() && !take.needsRoom) this.#host.release(jobs);
+    if (this.#host.needsRoom() && !roomNeededBy(source)) this.#host.release(jobs);
     else if (this.#context.options.claim.batch !== undefined) this.#collect(jobs);
     else {
       this.#host.release(jobs.splice(this.#host.free()));
@@ -254,15 +282,18 @@ export class Fetcher {
     }
   }
 
-  #failed({ operation, partition, standby }: Take, failure: Failure): void {
+  #failed({ operation, source }: Take, failure: Failure): void {
     const { reason } = failure;
     const isSessionLost = reason === 'SESSION_EXPIRED' || reason === 'CLOSED_OPERATION';
     if (isSessionLost || errorRow(reason).definite) this.#sessions.taken(operation, []);
-    else this.#sessions.returnTake(operation, failure.partition ?? partition ?? 0);
+    else this.#sessions.returnTake(operation, failure.partition ?? partitionOf(source) ?? 0);
     const pauseMs = retryPauseMs(failure);
     if (pauseMs === undefined) this.#context.ports.end(isSessionLost ? sessionLost : failure);
     // A take on standby that was rejected would be repeated at once.
-    else if (partition === undefined || (standby !== undefined && errorRow(reason).definite)) {
+    else if (
+      source.kind === 'everywhere' ||
+      (source.kind === 'standby' && errorRow(reason).definite)
+    ) {
       this.#isBackingOff = true;
       this.#context.after(pauseMs, () => {
         this.#isBackingOff = false;
@@ -273,8 +304,8 @@ export class Fetcher {
   /** A take has brought no jobs in time. */
   #missed(take: Take): void {
     if (!this.#end(take, 0)) return;
-    if (take.partition === undefined) this.#assignBatch();
-    else this.#backlogs.drop(take.partition);
+    if (take.source.kind === 'everywhere') this.#assignBatch();
+    else this.#backlogs.drop(take.source.partition);
   }
 
   #collect(jobs: ClaimedJob[]): void {
@@ -299,4 +330,12 @@ export class Fetcher {
     if (this.#host.free() === 0) this.#host.release(batch);
     else if (batch.length > 0) this.#host.assign(batch);
   }
+}
+
+function partitionOf(source: Source): PartitionId | undefined {
+  return source.kind === 'everywhere' ? undefined : source.partition;
+}
+
+function roomNeededBy(source: Source): BlockedResults | undefined {
+  return source.kind === 'everywhere' ? source.needsRoom : undefined;
 }

@@ -144,12 +144,13 @@ export class Settlements {
    */
   flush(): void {
     if (this.#unsent.length === 0) return;
-    const requests = groupBy(this.#unsent, ({ report: { item } }) => {
-      const { outcome } = item;
-      if (outcome.kind !== 'complete') return originOf(item);
-      return onlyWrites(outcome) ? -originOf(item) : item;
-    });
+    const unsent = this.#unsent;
     this.#unsent = [];
+    const requests = groupBy(unsent, ({ report: { item } }) => {
+      const { outcome } = item;
+      if (outcome.kind !== 'complete') return `settle in ${originOf(item)}`;
+      return onlyWrites(outcome) ? `commit in ${originOf(item)}` : item;
+    });
     for (const settlements of requests.values()) this.#send(settlements);
   }
 

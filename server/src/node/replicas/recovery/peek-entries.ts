@@ -5,10 +5,12 @@ import type { LogIndex } from '../../../base/ids.ts';
 import { lengthTag } from '../../../base/wire-fields.ts';
 import type { PartitionState, Skip } from '../../../core/partition/partition-state.ts';
 import { type Entry, EntryKind } from '../../../core/raft/message.ts';
-import { type Command, readEntry } from '../../../schema/gen/log.ts';
+import { type Command, fieldsOfCommand, readEntry } from '../../../schema/gen/log.ts';
 
-/** The fields `define`, `split`, `skip` and `merge` of `Entry` in log.proto. */
-const rareTags: readonly number[] = [32, 35, 36, 38].map(lengthTag);
+const rareKinds = ['define', 'split', 'skip', 'merge'] as const;
+const rareTags = rareKinds.map((kind) => lengthTag(fieldsOfCommand[kind]));
+/** Only numbers stand before the command of an entry. */
+const commandTagMin = lengthTag(Math.min(...Object.values(fieldsOfCommand)));
 
 /** Whether an entry needs several turns or changes the limit for events, so that only the running host can apply it. */
 export function needsHost(state: PartitionState, entry: Entry): boolean {
@@ -34,7 +36,7 @@ function rareCommand({ kind, payload }: Entry): Command | undefined {
   const reader = new Reader(payload);
   try {
     let tag = reader.tag();
-    for (; tag < lengthTag(3); tag = reader.tag()) reader.uint64();
+    for (; tag < commandTagMin; tag = reader.tag()) reader.uint64();
     return rareTags.includes(tag) ? readEntry(new Reader(payload)).command : undefined;
   } catch (error) {
     // The replay will say what is wrong, and in which file.

@@ -3,7 +3,7 @@
 import type { Template } from '@tuplet/proto';
 import type { Query } from '../../../../schema/gen/coordination.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
-import { rowBytes } from '../comparison-budget.ts';
+import { rowBytes } from '../comparison-costs.ts';
 import { type Known, type RowFilter, Walk } from '../walk.ts';
 import type { Queue } from './queue.ts';
 import type { Plan, QueueContext, Queues } from './queues.ts';

@@ -14,7 +14,7 @@ import type { Defined } from '../../../partition/grid/definitions.ts';
 import type { ComparisonMeter } from '../../../partition/store/comparison-meter.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import type { RowObserver } from '../../../partition/store/tuple-store.ts';
-import { rowBytes } from '../comparison-budget.ts';
+import { rowBytes } from '../comparison-costs.ts';
 import { tagKeys } from '../conditions.ts';
 import type { TupleMatcher } from '../tuple-matcher.ts';
 import { JobColumns, type Status } from './job-columns.ts';

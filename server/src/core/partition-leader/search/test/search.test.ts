@@ -42,7 +42,7 @@ import {
   withSession,
   write,
 } from '../../test/testing-bed.ts';
-import { answerRowBytes, rowBytes } from '../comparison-budget.ts';
+import { answerRowBytes, rowBytes } from '../comparison-costs.ts';
 
 const offsets = new FieldOffsets();
 const upTo = (value: number): Template => template(any, range(0, value));

@@ -1,6 +1,6 @@
 import test from 'ava';
 import type { TupleId } from '../../../../base/ids.ts';
-import { rowBytes } from '../../search/comparison-budget.ts';
+import { rowBytes } from '../../search/comparison-costs.ts';
 import type { Queues } from '../../search/queues/queues.ts';
 import {
   any,

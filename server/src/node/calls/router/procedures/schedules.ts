@@ -1,5 +1,5 @@
 /**
- * Sets and removes schedules (semantics 11.5). schedules/schedules.ts has the form of their tuples, and runs
+ * Sets and removes schedules (semantics 11.5). schedule-runner.ts has the form of their tuples, and runs
  * them. Each change writes a new version, and an older version no longer runs once the new one has started.
  */
 import {

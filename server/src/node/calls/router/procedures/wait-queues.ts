@@ -3,7 +3,7 @@ import type { Template } from '@tuplet/proto';
 import { groupBy } from '../../../../base/group-by.ts';
 import type { PartitionId } from '../../../../base/ids.ts';
 import { templateOf } from '../../../../core/partition/jobs/wait-table.ts';
-import { compareQueues } from '../../../../core/partition-leader/inspection/things.ts';
+import { compareQueues } from '../../../../core/partition-leader/inspection/shared-things.ts';
 import { withinBytes } from '../../../../core/partition-leader/inspection/waiter-listing.ts';
 import { isFailure } from '../../../../schema/failure.ts';
 import { fromByteString } from '../../../../schema/fields.ts';

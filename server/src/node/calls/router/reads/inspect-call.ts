@@ -1,7 +1,7 @@
 /** Asks the partitions that can know the answer to a question about wait queues. */
 import { unreachable } from '../../../../base/assert.ts';
 import type { CallId, PartitionId, SpaceId } from '../../../../base/ids.ts';
-import { relaxed } from '../../../../core/partition-leader/inspection/things.ts';
+import { relaxed } from '../../../../core/partition-leader/inspection/shared-things.ts';
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
 import type {
   FromLeader,

@@ -7,7 +7,7 @@ import {
   type SessionId,
   type Term,
 } from '../../../../base/ids.ts';
-import { holdMsMax, holdPollMs } from '../../../../base/limits.ts';
+import { backPressureMsMax, holdPollMs } from '../../../../base/limits.ts';
 import type { Call } from '../context/call.ts';
 import type { Request } from '../context/request.ts';
 import { LeaderChanges } from '../leader-changes.ts';
@@ -95,7 +95,7 @@ test('many calls with large templates send little per turn, and wait for a busy 
   t.is(bench.sent().length, first);
   for (let turn = 0; turn < 20; turn += 1) bench.clock.turn();
   t.deepEqual(bench.sent(), []);
-  bench.clock.advance(holdMsMax);
+  bench.clock.advance(backPressureMsMax);
   bench.clock.turn();
   t.is(bench.sent().length, first, 'a busy partition delays the others only for a while');
   bench.overloaded.clear();

@@ -1,7 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import type { Call } from '../context/call.ts';
-import { noWait, type OpenCall, OpenCalls } from '../open-calls.ts';
+import { type OpenCall, OpenCalls } from '../open-calls.ts';
 
 function open(number: number): Parameters<OpenCalls['add']>[0] {
   return {
@@ -17,7 +17,8 @@ function open(number: number): Parameters<OpenCalls['add']>[0] {
     account: undefined,
     accountBytes: 0,
     use: 'waits',
-    waitEndMs: noWait,
+    waits: false,
+    waitEndMs: undefined,
     isCancelled: false,
     ending: undefined,
     previous: undefined,

@@ -1,3 +1,4 @@
+/** What a leader's work costs, in compared bytes: see `ComparisonMeter`. */
 import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
 
 /**

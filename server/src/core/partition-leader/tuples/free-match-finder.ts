@@ -7,11 +7,11 @@ import type { Query } from '../../../schema/gen/coordination.ts';
 import { rowContentBytes } from '../../partition/jobs/described.ts';
 import { isLeftToWorkers } from '../../partition/jobs/job-life.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
-import { awaitClient } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { awaitClient } from '../context/park-call.ts';
 import { QueueWalk } from '../search/queues/queue-walk.ts';
 import { type Known, listed, type RowFilter, Walk } from '../search/walk.ts';
-import { type Verdict, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
+import { type Fit, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
 import type { IsAhead } from '../wait-queue/reservations.ts';
 import { earlierIntent } from './earlier-intents.ts';
 
@@ -68,7 +68,7 @@ export function judgeForTake(
   row: Row,
   takesFollowers: boolean,
   isAhead: IsAhead = () => true,
-): Verdict {
+): Fit {
   const { state, queues, waitQueue } = context;
   const { lane } = waiter;
   if (!state.tuples.rows.visible(row, state.timestampMs)) return 'none';
@@ -103,7 +103,7 @@ function isUnlocked(
   return blocker === undefined;
 }
 
-export class Finder {
+export class FreeMatchFinder {
   readonly #context: LeaderContext;
   readonly #taker: Taker;
   #known: Known | undefined;
@@ -114,8 +114,8 @@ export class Finder {
   }
 
   /** Returns a finder that uses the results of earlier turns. */
-  knowing(known: Known): Finder {
-    const finder = new Finder(this.#context, this.#taker);
+  knowing(known: Known): FreeMatchFinder {
+    const finder = new FreeMatchFinder(this.#context, this.#taker);
     finder.#known = known;
     return finder;
   }

@@ -13,8 +13,8 @@ import type { RequestRejection } from '../../../schema/rejections.ts';
 import { storedOutcome } from '../../partition/apply.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { lockedTooLong, tooManyDeliveries } from '../context/admission.ts';
-import { awaitClient, busyMsMax } from '../context/awaiting.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
+import { awaitClient, busyMsMax } from '../context/park-call.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { Blocker } from '../wait-queue/parked-calls.ts';
 import { changeAfter } from './earlier-intents.ts';
@@ -51,7 +51,7 @@ export function ageOfNow({ ports }: LeaderContext): number {
   return ports.timestampMs() * agesPerMs;
 }
 
-export class Changes {
+export class ChangeProposer {
   readonly #context: LeaderContext;
   readonly #outboxMessages: OutboxMessages;
   readonly #decide: (sent: SentChange) => void;

@@ -24,11 +24,11 @@ import { noRow } from '../../partition/store/rows.ts';
 import { footprintOf, graceMs } from '../../partition/transactions/commit.ts';
 import type { Draft } from '../../partition/transactions/plan.ts';
 import { isDropped, lockedTooLong, rejectionOfGrowth, spaceDropped } from '../context/admission.ts';
-import { queuesOfSpace } from '../context/awaiting.ts';
 import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead } from '../context/open-reads.ts';
-import type { SentChange } from '../tuples/changes.ts';
+import { queuesOfSpace } from '../context/park-call.ts';
+import type { SentChange } from '../tuples/change-proposer.ts';
 import { changeAfter, servesTake } from '../tuples/earlier-intents.ts';
 import type { Takes } from '../tuples/takes.ts';
 import type { Blocker } from '../wait-queue/parked-calls.ts';
@@ -88,7 +88,7 @@ interface Next {
   readonly mayWait: (freesRoom?: boolean) => boolean;
 }
 
-export class Parts {
+export class PartPreparer {
   readonly #context: LeaderContext;
   readonly #takes: Takes;
   readonly #waiters: WaitingTransactions;

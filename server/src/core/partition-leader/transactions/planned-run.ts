@@ -44,7 +44,7 @@ interface PartialPlan {
   readonly guards: Set<Template>;
 }
 
-export class Run {
+export class PlannedRun {
   /** See `additionsOf`. */
   readonly additions: number[] = [];
   /** How many tuples it has taken, by the counters of their reads. */
