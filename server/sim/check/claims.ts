@@ -2,8 +2,6 @@
  * Claims (semantics §5 and §9): each one ends for a valid reason, failures are counted, and the
  * results of completed work are written together or not at all.
  */
-
-import { serverReason } from '../../src/schema/job-reasons.ts';
 import { claimLostAt, type Settlings, settlingsOf, timeoutOf } from './claim-ends.ts';
 import {
   type Checker,
@@ -26,8 +24,8 @@ const failuresMaxDefault = 10;
 const crashesMaxDefault = 30;
 /** The reasons that the server itself gives. */
 const crashReasons: ReadonlySet<string | undefined> = new Set([
-  serverReason('timed-out'),
-  serverReason('crashed'),
+  'the claim has timed out',
+  'the worker’s session has ended',
 ]);
 const nothing: Settlings = [];
 
