@@ -419,7 +419,7 @@ export function read${name}(reader: Reader): ${name} {\n return read${name}Field
       (field) =>
         `${field === renumbered ? `case ${(nextChoice << 3) | 2}:\n` : ''}case ${(field.id << 3) | 2}:\n message = read${field.resolvedType.name}(reader);\n break;\n`,
     );
-    const numbers = fields.map((field) => `'${kebab(field.name)}': ${numberOf(field)}`);
+    const numbers = fields.map((field) => `'${kebab(field.name)}': ${field.id}`);
     return `${doc(comment)}export type ${name} =${union(types)};
 
 /** The field number of each kind. */

@@ -17,6 +17,7 @@ import type { PartitionState } from '../src/core/partition/partition-state.ts';
 import { readEvents } from '../src/core/partition/test/testing-events.ts';
 import type { PartitionHost } from '../src/node/replicas/partition-host.ts';
 import type { EventPlace, FinishedJob, StoredTuple } from '../src/schema/gen/results.ts';
+import { reasonText } from '../src/schema/job-reasons.ts';
 import type { EventJson, EventKindJson, Homes, Violation } from './check/history.ts';
 import type { Recorder } from './check/recorder.ts';
 import { Layouts, partitionIn } from './layouts.ts';
@@ -40,7 +41,7 @@ function eventOf(partition: PartitionId, space: string, event: SpaceEvent): Even
     atMs: event.timestampMs,
     ...whatIs(tuple),
     old: old === undefined ? null : tupleOf(old.bytes),
-    ...(event.reason !== undefined && { reason: event.reason }),
+    ...(event.reason !== undefined && { reason: reasonText(event.reason) }),
   };
 }
 

@@ -12,7 +12,7 @@ const read = (path) => readFileSync(here(path), 'utf8');
 const replaced = /^(@grpc\/.*|grpc-health-check|jose|pino|prom-client)$/;
 /** Files of the server that it stands in for, too: they need Node.js, or only make the page larger. */
 const replacedFile =
-  /\/(version|reflection|access-control|admin-tokens|json-web-tokens|tls\/[\w-]+|node-metrics|process-metrics|operator-port)\.ts$/;
+  /\/(version|reflection|access-control|admin-tokens|json-web-tokens|certificate-files|tls-server|node-metrics|process-metrics|operator-port)\.ts$/;
 
 const withoutNode = {
   name: 'without-node',

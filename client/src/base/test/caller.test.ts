@@ -108,7 +108,7 @@ test('methods that throw are named in the stack, also those of admin and claims'
     t.true(error.stack?.includes('caller.test'), error.stack);
     t.notRegex(
       error.stack?.split('\n')[1] ?? '',
-      /client\/src\/(?!calls\/test\/caller\.test)/,
+      /client\/src\/(?!base\/test\/caller\.test)/,
       error.stack,
     );
   }
