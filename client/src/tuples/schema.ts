@@ -104,6 +104,7 @@ export class FieldSchema {
       );
     };
     const keys = new Set<string>();
+    // This pass keeps all keys, and collects their names.
     const whole = restored((key) => keys.add(key).has(key));
     if (keys.size === 0 || isHarmless(whole)) return whole;
     // A schema that migrates an entry also removes it. That entry would overwrite its successor at the next read.

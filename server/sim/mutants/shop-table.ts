@@ -113,7 +113,7 @@ export const shopMutants: readonly Mutant[] = [
   one('resumed jobs share one slot', `${workers}/worker.js`, 'job.batchId || job', '0'),
   one(
     'the takes of a lost stream stay open',
-    `${workers}/fetcher.js`,
+    `${workers}/job-claimer.js`,
     '...this.#standing])\n            take.cancel();',
     '...this.#standing]);',
   ),

@@ -365,7 +365,7 @@ const durability: readonly Mutant[] = [
   one('the log is never synced', log, 'await file.sync();', ''),
   one(
     'recovery removes a torn tail below the durable mark',
-    'server/dist/src/node/storage/open-log.js',
+    'server/dist/src/node/storage/recover-log.js',
     'this.#searchBehind(image, from ?? 0);',
     'this.#searchBehind(image, from === undefined ? 0 : this.#lastFrom);',
   ),
@@ -444,7 +444,7 @@ function ofStorage(name: string, file: string, ...changes: readonly [string, str
 const storageMutants: readonly Mutant[] = [
   ofStorage(
     'the log continues after a torn tail',
-    'open-log.js',
+    'recover-log.js',
     ['await trimTail(disk, walk.tornTail())', '[]'],
     [
       'bytes: made }, offset: this.#tailOffset };',
@@ -454,15 +454,15 @@ const storageMutants: readonly Mutant[] = [
   // The watermark would detect this, too.
   ofStorage(
     'recovery removes damage in the middle of the log',
-    'open-log.js',
+    'recover-log.js',
     ['frame !== undefined && frame.durable > this.#sequence', 'false'],
     ['!isWhole || this.#sequence < sequence', '!isWhole'],
   ),
-  ofStorage('a shortened segment is treated as a torn tail', 'open-log.js', [
+  ofStorage('a shortened segment is treated as a torn tail', 'recover-log.js', [
     '>= segmentBytes;',
     '>= 0;',
   ]),
-  ofStorage('a log that lost all its frames is treated as new', 'open-log.js', [
+  ofStorage('a log that lost all its frames is treated as new', 'recover-log.js', [
     'if (watermark.sequence === 0)',
     'if (watermark.sequence === 0 || this.#sequence === 0)',
   ]),

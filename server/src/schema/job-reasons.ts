@@ -26,7 +26,7 @@ export function serverReason(code: Code, value: string | number = ''): string {
   return `${mark}${code}${mark}${value}`;
 }
 
-/** A stored reason as clients get it. The reasons of workers stay as they are. */
+/** A stored reason as clients get it. A worker can also send a code, but gains nothing: it could send the sentence. */
 export function reasonText(stored: string): string {
   if (!stored.startsWith(mark)) return stored;
   const [, code = '', value = ''] = stored.split(mark);

@@ -88,7 +88,7 @@ test('the files of the SDK import each other without a circle, except inside its
   );
 });
 
-test('the console and the tools for jobs, agents and workers reach a server only through the SDK', (t) => {
+test('the console and the tools for jobs, agents and workers import no inner layer of the server', (t) => {
   const tools = sources.filter((path) =>
     /^server\/src\/cli\/(console|jobs|language|mcp|run|scaler)\//.test(path),
   );

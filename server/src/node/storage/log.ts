@@ -31,8 +31,8 @@ import {
   seedOf,
 } from './frame.ts';
 import { openIdentity, WatermarkFile } from './identity.ts';
-import { type Recovery, recover } from './open-log.ts';
 import { halvesOf, PendingFrame, record, writeBytes } from './recorder.ts';
+import { type Recovery, recover } from './recover-log.ts';
 import { type Segment, SegmentPool, type SharedRoom } from './segments.ts';
 
 /**

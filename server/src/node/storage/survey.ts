@@ -8,7 +8,7 @@ import { LogDamaged } from './damage.ts';
 import type { SnapshotBase, SnapshotMark } from './entry.ts';
 import { findSnapshots } from './find-snapshots.ts';
 import { hasIdentity, readIdentity } from './identity.ts';
-import { readLog } from './open-log.ts';
+import { readLog } from './recover-log.ts';
 import { Replay } from './replay.ts';
 import { hasSegments, logFolder } from './segments.ts';
 import { hasSnapshots } from './snapshots.ts';

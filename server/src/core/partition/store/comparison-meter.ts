@@ -19,7 +19,7 @@ export class ComparisonMeter implements Meter {
   /** For a leader's current piece of work, which can ask about thousands of tuples. A log entry has its own budget. */
   readonly lockBudget: LockBudget = new LockBudget();
 
-  /** All bytes so far. Compare it before and after. */
+  /** The count so far. Compare it before and after. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -49,7 +49,7 @@ export class ComparisonMeter implements Meter {
     this.#bytes += bytes;
   }
 
-  /** Counts work that makes loops pause, but leaves the current piece of work as much to compare as before. */
+  /** Counts bytes, and raises the limit of the current piece of work by as many. */
   addOutsideLimit(bytes: number): void {
     this.#bytes += bytes;
     this.#end += bytes;

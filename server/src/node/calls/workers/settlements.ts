@@ -25,7 +25,7 @@ import {
 } from '../router/context/request.ts';
 import { fieldOf } from '../router/transactions/commit.ts';
 import { type AssignedJob, type AssignedJobs, interruptionIn } from './assigned-jobs.ts';
-import type { BatchSizes } from './batch-sizes.ts';
+import type { BatchBackoff } from './batch-backoff.ts';
 import type { Report, ReportedItem, TakenClaim } from './messages.ts';
 import { retryPauseMs, type WorkerContext } from './worker-context.ts';
 import type { WorkerSessions } from './worker-sessions.ts';
@@ -76,14 +76,14 @@ export class Settlements {
   readonly #context: WorkerContext;
   readonly #sessions: WorkerSessions;
   readonly #jobs: AssignedJobs;
-  readonly #sizes: BatchSizes;
+  readonly #sizes: BatchBackoff;
   #unsent: Settlement[] = [];
 
   constructor(
     context: WorkerContext,
     sessions: WorkerSessions,
     jobs: AssignedJobs,
-    sizes: BatchSizes,
+    sizes: BatchBackoff,
   ) {
     this.#context = context;
     this.#sessions = sessions;

@@ -4,8 +4,8 @@ import type { PartitionId, SessionId } from '../../../base/ids.ts';
 import type { Failure } from '../../../schema/failure.ts';
 import type { ClaimKey } from '../../../schema/gen/log.ts';
 import { AssignedJobs } from './assigned-jobs.ts';
-import { BatchSizes } from './batch-sizes.ts';
-import { Fetcher } from './fetcher.ts';
+import { BatchBackoff } from './batch-backoff.ts';
+import { JobClaimer } from './job-claimer.ts';
 import type { Assignment, ClaimedJob, Report, WorkerOptions } from './messages.ts';
 import { Settlements } from './settlements.ts';
 import { watchForStrandedJobs } from './stranded-jobs.ts';
@@ -53,7 +53,7 @@ export class Worker {
   readonly #context: WorkerContext;
   readonly #sessions: WorkerSessions;
   readonly #jobs: AssignedJobs;
-  readonly #fetcher: Fetcher;
+  readonly #claimer: JobClaimer;
   readonly #settlements: Settlements;
   #state: State = 'working';
   /** The highest id of a batch so far. */
@@ -71,12 +71,12 @@ export class Worker {
 
   constructor(options: WorkerOptions, ports: WorkerPorts) {
     const context = new WorkerContext(options, ports);
-    const sizes = new BatchSizes(options.claim.batch ?? 1);
+    const sizes = new BatchBackoff(options.claim.batch ?? 1);
     this.#context = context;
     this.#sessions = new WorkerSessions(context);
     this.#jobs = new AssignedJobs(context);
     this.#settlements = new Settlements(context, this.#sessions, this.#jobs, sizes);
-    this.#fetcher = new Fetcher(context, this.#sessions, sizes, {
+    this.#claimer = new JobClaimer(context, this.#sessions, sizes, {
       free: () => (this.#state === 'working' && this.#unanswered < 2 ? this.#jobs.free : 0),
       needsRoom: () => (this.#jobs.lacksRoom ? this.#settlements.blockedResults : undefined),
       takeBegins: () => this.#jobs.takeBegins(),
@@ -88,7 +88,7 @@ export class Worker {
   /** Approximate memory of the worker in this node, in bytes. The router counts its calls. */
   get bytes(): number {
     const entries = this.#jobs.count + this.#sessions.count;
-    const contents = this.#settlements.keptBytes + this.#fetcher.bytes;
+    const contents = this.#settlements.keptBytes + this.#claimer.bytes;
     return this.#context.options.template.length + entries * entryBytes + contents;
   }
 
@@ -166,7 +166,7 @@ export class Worker {
   enter(state: Exclude<State, 'working'>): void {
     if (states.indexOf(state) <= states.indexOf(this.#state)) return;
     this.#state = state;
-    this.#fetcher.withdraw();
+    this.#claimer.withdraw();
     this.#sessions.retire();
     if (state === 'draining' || state === 'quitting') this.#settlements.waitsForRoom = false;
     if (state === 'disconnected') {
@@ -184,7 +184,7 @@ export class Worker {
     // The ends come first, so that a job's results and the next claim share a write to the disk.
     this.#settlements.flush();
     this.#sessions.flush();
-    if (!ports.isCongested()) this.#fetcher.fetch();
+    if (!ports.isCongested()) this.#claimer.fetch();
     if (this.#isWatchDue && !this.#context.isClosed) this.#jobs.tick();
     this.#isWatchDue = false;
     this.#tickLater();
@@ -224,7 +224,7 @@ export class Worker {
     }
     this.#unanswered += 1;
     // Other workers should get the next jobs.
-    if (this.#unanswered === 2) this.#fetcher.withdraw();
+    if (this.#unanswered === 2) this.#claimer.withdraw();
     this.#sendPing();
     this.#context.after(pingMs, () => this.#checkAlive());
   }

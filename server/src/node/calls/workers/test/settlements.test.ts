@@ -7,7 +7,7 @@ import {
   transactionOf,
 } from '../../router/context/request.ts';
 import { type AssignedJob, AssignedJobs } from '../assigned-jobs.ts';
-import { BatchSizes } from '../batch-sizes.ts';
+import { BatchBackoff } from '../batch-backoff.ts';
 import type { Assignment, ReportedItem } from '../messages.ts';
 import { Settlements } from '../settlements.ts';
 import { WorkerContext } from '../worker-context.ts';
@@ -29,7 +29,7 @@ function start(count = 1) {
     context,
     { ended: () => {} } as never,
     jobs,
-    new BatchSizes(1),
+    new BatchBackoff(1),
   );
   const claims = Array.from(
     { length: count },

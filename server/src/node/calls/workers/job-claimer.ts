@@ -12,7 +12,7 @@ import type { SessionOperation } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { Answer } from '../router/context/request.ts';
 import { Backlogs } from './backlogs.ts';
-import type { BatchSizes } from './batch-sizes.ts';
+import type { BatchBackoff } from './batch-backoff.ts';
 import { type ClaimedJob, detached } from './messages.ts';
 import { Standby, type StandbyTake, standbyMs } from './standby.ts';
 import { WaitingBatch } from './waiting-batch.ts';
@@ -24,7 +24,7 @@ const takesMax = 4;
 /** If a take has no answer this many ms after its wait, other partitions can fill its slots. */
 const lateMs = 1_000;
 
-interface FetcherHost {
+interface ClaimerHost {
   /** How many more jobs, or batches, the worker can run. */
   free(): number;
   /** Undefined unless the results of a job wait for room. */
@@ -57,11 +57,11 @@ interface Take {
   readonly cancel: Cancel;
 }
 
-export class Fetcher {
+export class JobClaimer {
   readonly #context: WorkerContext;
   readonly #sessions: WorkerSessions;
-  readonly #sizes: BatchSizes;
-  readonly #host: FetcherHost;
+  readonly #sizes: BatchBackoff;
+  readonly #host: ClaimerHost;
   readonly #backlogs = new Backlogs();
   readonly #standby: Standby;
   /** The open takes, except late ones and those on standby. */
@@ -82,8 +82,8 @@ export class Fetcher {
   constructor(
     context: WorkerContext,
     sessions: WorkerSessions,
-    sizes: BatchSizes,
-    host: FetcherHost,
+    sizes: BatchBackoff,
+    host: ClaimerHost,
   ) {
     this.#context = context;
     this.#sessions = sessions;

@@ -8,7 +8,7 @@
 import { batchShrinking } from '../../../core/partition/jobs/job-life.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 
-export class BatchSizes {
+export class BatchBackoff {
   readonly #max: number;
   /** Number of batches since the last one that has failed as a whole. */
   #successes = 0;
