@@ -408,6 +408,16 @@ async def test_unknown_keys_follow_a_float_that_was_stored_as_an_int(space):
     assert await space.get("sale", 1) == ("sale", 1, offers[::-1])
 
 
+async def test_unknown_keys_stay_in_place_if_optional_values_are_converted(space):
+    Entry = create_model("Entry", user=str, debit=(float | None, None), credit=(float | None, None))
+    Book = create_model("Book", id=int, entries=list[Entry])
+    await space.define(Book, key="id", unique=True)
+    entries = [{"user": "u", "debit": "9", "by": "ann"}, {"user": "u", "credit": "3", "by": "bob"}]
+    await space.put(("book", 1, entries))
+    await space.put(await space.get(Book, 1))
+    assert [each["by"] for each in (await space.get("book", 1))[2]] == ["ann", "bob"]
+
+
 async def test_no_hidden_attribute_becomes_an_extra_field(space):
     class Open(BaseModel, extra="allow", validate_assignment=True):
         city: str

@@ -21,7 +21,21 @@ def sources_of(stored: Sequence[Any], output: Sequence[Any]) -> Sequence[Any]:
     """
     if stored == output:
         return stored
-    before, after = ({at: dict(_leaves(x)) for at, x in enumerate(y)} for y in (stored, output))
+    inputs, outputs = ({at: dict(_leaves(x)) for at, x in enumerate(y)} for y in (stored, output))
+    sources = _paired_by_values(dict(inputs), dict(outputs))
+
+    def equal_leaves(pairs: dict[int, int]) -> int:
+        return sum(len(outputs[at].items() & inputs[source].items()) for at, source in pairs.items())
+
+    # A value that the validator returns for one element is left alone in all others. So if it has
+    # kept the order, no pairing has more equal values than that by position.
+    if len(stored) == len(output) and equal_leaves({x: x for x in inputs}) >= equal_leaves(sources):
+        return stored
+    return [stored[sources[at]] if at in sources else None for at in outputs]
+
+
+def _paired_by_values(before: _Unpaired, after: _Unpaired) -> dict[int, int]:
+    """The stored position for each position in the output."""
     sources: dict[int, int] = {}
 
     def pair(source: int, at: int) -> None:
@@ -29,19 +43,15 @@ def sources_of(stored: Sequence[Any], output: Sequence[Any]) -> Sequence[Any]:
             sources[at] = source
             del before[source], after[at]
 
-    for at in range(min(len(stored), len(output))):
-        if all(before[at].get(path, value) == value for path, value in after[at].items()):
-            pair(at, at)
     for source, at in _agreeing(before, after):
         pair(source, at)
     # The validator has changed a value of each remaining element.
     unique_before, unique_after = _unique_leaves(before), _unique_leaves(after)
     for leaf, at in unique_after.items():
         pair(unique_before.get(leaf, -1), at)
-    keeps_order = all(at == source for at, source in sources.items())
-    if len(stored) == len(output) and (keeps_order or len(after) == 1):
-        sources.update(zip(after, before))
-    return [stored[sources[at]] if at in sources else None for at in range(len(output))]
+    if len(before) == len(after) == 1:
+        pair(min(before), min(after))
+    return sources
 
 
 def _agreeing(before: _Unpaired, after: _Unpaired) -> Iterator[tuple[int, int]]:
@@ -49,8 +59,9 @@ def _agreeing(before: _Unpaired, after: _Unpaired) -> Iterator[tuple[int, int]]:
     inputs, outputs = _by_shape(before), _by_shape(after)
     if len(inputs) * len(outputs) > _SHAPE_PAIRS_MAX:
         return
-    # An element that agrees in more values is the better partner.
-    for one, other in sorted(product(inputs, outputs), key=lambda x: -len(x[0] & x[1])):
+    # An element that agrees in more values is the better partner, and then one with fewer others.
+    shapes = sorted(product(inputs, outputs), key=lambda x: (-len(x[0] & x[1]), len(x[0])))
+    for one, other in shapes:
         paths = list(one & other)
         queues: defaultdict[object, deque[int]] = defaultdict(deque)
         for at in inputs[one]:
@@ -81,5 +92,5 @@ def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
     if isinstance(value, (dict, list)):
         for key, each in value.items() if isinstance(value, dict) else enumerate(value):
             yield from _leaves(each, f"{path}.{key}")
-    elif value is not None:
-        yield path, value if isinstance(value, (int, float)) else str(value)
+    else:
+        yield path, value if value is None or isinstance(value, (int, float)) else str(value)

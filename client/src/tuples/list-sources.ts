@@ -24,41 +24,42 @@ export function sourcesOf(
   input: readonly unknown[],
   output: readonly unknown[],
 ): readonly unknown[] {
-  const sources = output.map((each, at) => (agree(input[at], each) ? at : undefined));
-  if (!sources.includes(undefined)) return input;
-  const unpaired = (list: readonly unknown[]): Unpaired =>
-    new Map(list.flatMap((each, at) => (sources[at] === at ? [] : [[at, leavesOf(each)]])));
-  const [before, after] = [unpaired(input), unpaired(output)];
+  const [inputs, outputs] = [input.map(leavesOf), output.map(leavesOf)];
+  const sources = pairedByValues(new Map(inputs.entries()), new Map(outputs.entries()));
+  const equalLeaves = (sourceOf: (at: number) => number | undefined): number =>
+    outputs.reduce((sum, leaves, at) => {
+      const source = inputs[sourceOf(at) ?? -1];
+      return sum + [...leaves].filter(([path, text]) => source?.get(path) === text).length;
+    }, 0);
+  // A value that the schema returns for one element is left alone in all others. So if it has kept the order, no
+  // pairing has more equal values than that by position.
+  const keepsOrder = equalLeaves((at) => at) >= equalLeaves((at) => sources.get(at));
+  if (keepsOrder && input.length === output.length) return input;
+  return output.map((_, at) => input[sources.get(at) ?? -1]);
+}
+
+/** The position in the input for each position in the output. */
+function pairedByValues(before: Unpaired, after: Unpaired): ReadonlyMap<number, number> {
+  const sources = new Map<number, number>();
   const pair = (from: number, to: number): void => {
     if (!before.has(from) || !after.has(to)) return;
-    sources[to] = from;
+    sources.set(to, from);
     before.delete(from);
     after.delete(to);
   };
   for (const [from, to] of agreeing(before, after)) pair(from, to);
   // The schema has changed a value of each remaining element.
   for (const [from, to] of sharingUniqueLeaf(before, after)) pair(from, to);
-  const keepsOrder = sources.every((from, to) => from === undefined || from === to);
-  if (input.length === output.length && (keepsOrder || after.size === 1)) {
-    const rest = [...before.keys()];
-    for (const [at, to] of [...after.keys()].entries()) pair(rest[at] ?? -1, to);
-  }
-  return sources.map((from) => (from === undefined ? undefined : input[from]));
+  if (before.size === 1 && after.size === 1)
+    pair(Math.min(...before.keys()), Math.min(...after.keys()));
+  return sources;
 }
 
-/** Whether an output has the values of an input, wherever both have one. */
-function agree(input: unknown, output: unknown): boolean {
-  if (!isContainer(input) || !isContainer(output)) return textOf(input) === textOf(output);
-  return Object.entries(output).every(
-    ([key, each]) => (input[key] ?? null) === null || each === undefined || agree(input[key], each),
-  );
-}
-
-/** The pairs that `agree`, without comparing each element with each. The caller removes each pair. */
+/** The pairs with equal values wherever both have one. The caller removes each pair. */
 function* agreeing(before: Unpaired, after: Unpaired): Generator<readonly [number, number]> {
   const [inputs, outputs] = [byShape(before), byShape(after)];
   if (inputs.length * outputs.length > shapePairsMax) return;
-  // An element that agrees in more values is the better partner.
+  // An element that agrees in more values is the better partner, and then one with fewer others.
   const shapes = inputs
     .flatMap((from) =>
       outputs.map((to) => ({
@@ -67,7 +68,10 @@ function* agreeing(before: Unpaired, after: Unpaired): Generator<readonly [numbe
         paths: [...from.paths].filter((path) => to.paths.has(path)),
       })),
     )
-    .sort((one, other) => other.paths.length - one.paths.length);
+    .sort(
+      (one, other) =>
+        other.paths.length - one.paths.length || one.from.paths.size - other.from.paths.size,
+    );
   for (const { from, to, paths } of shapes) {
     const nameOf = (leaves: Leaves | undefined): string | undefined =>
       leaves && JSON.stringify(paths.map((path) => leaves.get(path)));
@@ -111,7 +115,7 @@ function leavesOf(element: unknown): Leaves {
   const seen = new Set<unknown>();
   const visit = (value: unknown, path: string): void => {
     if (!isContainer(value)) {
-      if ((value ?? null) !== null) leaves.set(path, textOf(value));
+      if (value !== undefined) leaves.set(path, textOf(value));
     } else if (!seen.has(value)) {
       seen.add(value);
       for (const [key, each] of Object.entries(value)) visit(each, `${path}.${key}`);
@@ -126,7 +130,6 @@ function isContainer(value: unknown): value is Record<string, unknown> {
 }
 
 function textOf(value: unknown): string {
-  if (isContainer(value)) return '{}';
   return isDate(value) ? String(value.toJSON()) : String(value);
 }
 

@@ -330,6 +330,7 @@ testWithSpace(
 
 const mails = z.array(z.object({ to: z.string().toLowerCase() }));
 const amounts = z.array(z.object({ sku: z.string(), n: z.int().default(1) }));
+const amount = z.coerce.number();
 const media = z.array(
   z.discriminatedUnion('is', [
     z.object({ is: z.literal('image'), caption: z.string() }),
@@ -356,6 +357,34 @@ const lists = {
     ],
     [],
     ['bob', 'cy'],
+  ],
+  'whose optional values are changed': [
+    z.array(z.object({ is: z.string(), debit: amount.optional(), credit: amount.optional() })),
+    [
+      { is: 'EUR', debit: '9.50', by: 'ann' },
+      { is: 'EUR', credit: '3.00', by: 'bob' },
+    ],
+    [],
+    ['ann', 'bob'],
+  ],
+  'filtered by null': [
+    z
+      .array(z.object({ url: z.string().nullable() }))
+      .transform((all) => all.filter(({ url }) => url)),
+    [
+      { url: null, by: 'ann' },
+      { url: 'b', by: 'bob' },
+    ],
+    [],
+    ['bob'],
+  ],
+  'sorted by an optional value': [
+    z
+      .array(z.object({ sku: z.string(), rank: z.int().optional() }))
+      .transform((all) => all.toSorted((one, other) => (one.rank ?? 9) - (other.rank ?? 9))),
+    [{ sku: 'a', by: 'ann' }],
+    [{ sku: 'a', rank: 1 }],
+    [undefined, 'ann'],
   ],
   'whose members know different keys': [
     media,
