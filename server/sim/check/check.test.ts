@@ -421,3 +421,29 @@ test('a history survives its conversion to JSON lines', (t) => {
   t.throws(() => parseLines('{"no": "kind"}'), { message: /line 1/ });
   t.true(checkers.length >= 11);
 });
+
+for (const [tag, isPassing] of [
+  ['a', false],
+  ['b', true],
+] as const)
+  test(`a later write of tag ${tag} ${isPassing ? 'can' : 'cannot'} pass the event of an answered commit`, (t) => {
+    const story = new Story();
+    const inPartition = (partition: number) => {
+      const tuple = ['a', `u:part${partition}`];
+      return {
+        id: 900 + partition,
+        partition,
+        revision: 50,
+        leaseEndMs: null,
+        deliveries: 0,
+        state: 'ready' as const,
+        tuple,
+      };
+    };
+    const parts = [inPartition(1), inPartition(2)];
+    story.call('c', 'write-many', { tuples: parts.map(({ tuple }) => tuple) }, 'ok');
+    story.nowMs += 1;
+    story.write('later', { tag });
+    for (const part of parts) story.event('WRITTEN', part, { partition: part.partition });
+    t.is(story.complaints.includes('linearizable'), !isPassing);
+  });

@@ -226,6 +226,7 @@ class Bounds {
   readonly #violations: Violation[];
   /** A name for the effect of an event: `written u`, `taken id/deliveries`, … */
   readonly #byDeed = new Map<string, { readonly line: Line; readonly at: number }>();
+  readonly #deliveries: { readonly line: Line; readonly at: number }[] = [];
   /** By token: claims, and tuples that are dead. */
   readonly #claims = new Map<string, { readonly line: Line; readonly interval: Interval }>();
 
@@ -280,11 +281,14 @@ class Bounds {
       if (isWritten && !deeds.every((deed) => this.#byDeed.has(deed)))
         this.#say('only some tuples of a write-many were written', [operation.id]);
       for (const deed of deeds) this.#deed(operation, deed, sure, undefined);
+      if (sure) this.#noteDeliveries(deeds, undefined);
     } else if (asked.version !== undefined) {
-      for (const tuple of asked.tuples ?? []) {
-        this.#deed(operation, `written ${uniqueOf(tuple) ?? ''}`, sure, undefined);
+      const deeds = asked.tuples?.map((tuple) => `written ${uniqueOf(tuple) ?? ''}`) ?? [];
+      for (const deed of deeds) this.#deed(operation, deed, sure, undefined);
+      if (sure) {
+        this.#settled(operation, tokenOf(asked.version));
+        this.#noteDeliveries(deeds, this.#claims.get(tokenOf(asked.version))?.line);
       }
-      if (sure) this.#settled(operation, tokenOf(asked.version));
     } else if (name === 'increment' && sure) {
       this.#deed(operation, `summed ${counterOf(operation)} ${result.sum}`, true, undefined);
     } else if (name === 'delete' && sure && result.deleted === true) {
@@ -293,6 +297,30 @@ class Bounds {
     for (const found of [...receivedBy(operation), ...claimedBy(operation)]) {
       this.#deed(operation, `taken ${found.id}/${found.deliveries}`, true, undefined);
     }
+  }
+
+  /** Remembers the events of a commit across partitions. `claimed`: the partition of the claim that it ends. */
+  #noteDeliveries(deeds: readonly string[], claimed: Line | undefined): void {
+    const places = deeds.flatMap((deed) => this.#byDeed.get(deed) ?? []);
+    const first = claimed ?? places[0]?.line;
+    if (places.some(({ line }) => line !== first)) this.#deliveries.push(...places);
+  }
+
+  /**
+   * Protocol T14: such a commit is answered before its other partitions log its events. Later calls can pass these
+   * events, unless they concern the same tag of the same space (semantics 8.4).
+   */
+  #allowPassing(line: Line, at: number): void {
+    const { events, lowest, highest } = line;
+    const subjectOf = (place: number): string => {
+      const { space, tuple } = events[place]?.event ?? {};
+      return JSON.stringify([space, tuple?.[0]]);
+    };
+    const passing = events
+      .slice(0, at)
+      .filter((each) => (lowest[each.at] ?? 0) > (highest[at] ?? 0));
+    if (passing.some((each) => subjectOf(each.at) === subjectOf(at))) return;
+    for (const each of passing) highest[at] = Math.max(highest[at] ?? 0, lowest[each.at] ?? 0);
   }
 
   /** The claim existed and ended as its worker was told. If it continues, it had not ended before. */
@@ -400,6 +428,7 @@ class Bounds {
 
   #narrow(line: Line): void {
     const { lowest, highest, events } = line;
+    for (const each of this.#deliveries) if (each.line === line) this.#allowPassing(line, each.at);
     for (let at = 1; at < events.length; at++) {
       lowest[at] = Math.max(lowest[at] ?? 0, lowest[at - 1] ?? 0);
     }
