@@ -45,9 +45,11 @@ test.serial('a node that joins during writes gets its share of the tuples', asyn
     await cluster.join();
     const each = await clientsOf(cluster.nodes);
     clients.push(...each);
-    await spread(t, each, [3, 3, 3, 3]);
+    while (((await loads(each))[3] ?? 0) < 2) await writer.written.more(20);
     await writer.written.more(200);
     t.log(`slowest write ${await writer.end()} ms`);
+    // Only now: on a slow machine, one partition is so busy that an even load needs uneven counts.
+    await spread(t, each, [3, 3, 3, 3]);
     for (const one of each) t.is(await one.space('default').count(some), writer.written.count);
     // Its log contains its identity, so it returns without additional options.
     const fourth = present(cluster.nodes[3], 'the fourth node has joined');
