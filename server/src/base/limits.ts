@@ -193,8 +193,8 @@ export const limits = {
   // Limits that only the leader checks.
 
   /**
-   * How much workers can add to a node after its memory or disk has become full, in bytes (semantics
-   * 10.4). Two of the largest results fit, and the disk's reserve is many times larger.
+   * The size of a reserve, which workers can add to a node after its memory or disk has become full, in bytes
+   * (semantics 10.4). Two of the largest results fit, and the disk's reserve is many times larger.
    */
   workReserveBytes: 8_388_608,
   /** Maximum number of calls in a partition whose results wait for other partitions. */
@@ -241,6 +241,8 @@ assert(
  * so resending such calls can need more. They then wait until there is room (`LeaderChanges`).
  */
 export const openBytesMax: number = 128 * mebibyte;
+/** How many reserves a change can use if its space or node is full (semantics 10.4). */
+export const reservesMax = 2;
 /** Approximate memory of a tuple without its content, in bytes. */
 export const tupleOverheadBytes = 140;
 /** Maximum number of changes of a transaction, and of tuples that a job waits for (semantics 5.6, 15.11). */

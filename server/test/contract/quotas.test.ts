@@ -156,6 +156,27 @@ for (const [first, second] of [
     t.deepEqual([runs, await space.count(undefined)], [220, 0]);
   });
 
+// With many slots, the worker has claimed all jobs by the time that their results have no room.
+for (const concurrency of [1, 100])
+  test(`a worker with ${concurrency} slots drains a full space, although two stages grow [10.4]`, async (t) => {
+    const { space, node } = await limited(t, { maxTuples: 8 });
+    await space.writeMany(Array.from({ length: 8 }, () => ['job', 2]));
+    let runs = 0;
+    const worker = space.worker(
+      ['job', m.int],
+      ([, stagesLeft]) => {
+        runs += 1;
+        return Array.from({ length: stagesLeft > 0 ? 4 : 0 }, () => ['job', stagesLeft - 1]);
+      },
+      { concurrency },
+    );
+    t.teardown(() => worker.close());
+    const jobs = 8 * (1 + 4 + 16);
+    while (runs < jobs) await node.advance(10);
+    await worker.close();
+    t.deepEqual([runs, await space.count(undefined)], [jobs, 0]);
+  });
+
 test('a quota of bytes counts no tuples that were taken [10.10]', async (t) => {
   const { space } = await limited(t, { maxBytes: 1_100 });
   for (let round = 0; round < 20; round += 1) {

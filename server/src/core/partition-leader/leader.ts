@@ -272,7 +272,7 @@ export class Leader implements RowObserver {
         this.#outboxMessages.delivered(message);
         return;
       case 'prepare':
-        this.#mutations.coordinator.prepare(message);
+        this.#mutations.coordinator.participant.prepare(message);
         return;
       case 'vote':
         this.#mutations.coordinator.vote(message);
@@ -417,7 +417,6 @@ export class Leader implements RowObserver {
   tick(): void {
     this.#context.comparisons.beginWork(this.#context.limits.comparedBytesMax);
     this.#historyLimits.refresh();
-    this.#takes.stages.tick();
     this.#housekeeping.tick();
     this.#home.tick();
     this.#sessionGate.tick();

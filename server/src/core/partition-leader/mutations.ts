@@ -32,7 +32,7 @@ export class Mutations {
     this.#context = context;
     this.#changes = new ChangeProposer(context, outboxMessages, (sent) => this.begin(sent));
     this.#writes = new Writes(context, takes, this.#changes);
-    this.coordinator = new Coordinator(context, parts, this.#changes, takes.stages);
+    this.coordinator = new Coordinator(context, parts, this.#changes);
   }
 
   /**

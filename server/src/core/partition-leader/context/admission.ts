@@ -87,7 +87,7 @@ function lackOfRoomFor(context: LeaderContext, growth: Growth): RequestRejection
   if (full === undefined || growth.addedBytes === 0) return undefined;
   const bytes = memoryBytes(growth) + (full === 'disk' ? growth.fileBytes : 0);
   const usedBytes = ports.usedReserveBytes() + state.outbox.bytes + state.intents.bytes;
-  const leftBytes = growth.isWork ? limits.workReserveBytes - usedBytes : 0;
+  const leftBytes = growth.reserves * limits.workReserveBytes - usedBytes;
   return Number.isFinite(usedBytes) && bytes <= Math.max(0, leftBytes)
     ? undefined
     : lackOfRoom(context);

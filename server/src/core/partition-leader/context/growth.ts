@@ -1,7 +1,7 @@
 /** How much a change adds to a space, for quotas and full nodes (semantics 10.4, 10.10). */
 import { flatMap, merge } from '../../../base/collections.ts';
 import type { SpaceId } from '../../../base/ids.ts';
-import { tupleOverheadBytes } from '../../../base/limits.ts';
+import { reservesMax, tupleOverheadBytes } from '../../../base/limits.ts';
 import type { CommitChange } from '../../../schema/gen/coordination.ts';
 import type { Intent, NewTuple, SettledClaim } from '../../../schema/gen/log.ts';
 import { removesTuple } from '../../partition/jobs/effects.ts';
@@ -22,8 +22,8 @@ export interface Growth {
   readonly fileBytes: number;
   /** Number of tuples that count towards the rate of writes. */
   readonly writes: number;
-  /** Whether it finishes or continues work that has begun, so that it can use the reserve. */
-  readonly isWork: boolean;
+  /** How many reserves it can use if there is no room: see `reservesFor`. */
+  readonly reserves: number;
   /** Whether it is a copy, to which quotas do not apply. */
   readonly isCopy?: boolean;
   /** Whether it is one of several parts, whose home has checked the rate of writes for all of them. */
@@ -39,6 +39,15 @@ export function memoryBytes({ tuples, bytes }: Growth): number {
   return tuples * tupleOverheadBytes + bytes;
 }
 
+/**
+ * New work gets no reserve, and a job that has begun gets one. Its results can use that up, and a worker for several
+ * stages would then wait for itself. So its latest job gets a second one.
+ */
+export function reservesFor({ parts, feedsWorker }: CommitChange): number {
+  if (feedsWorker) return reservesMax;
+  return parts.some(({ changes }) => changes.some(({ action }) => action.kind === 'claim')) ? 1 : 0;
+}
+
 export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Growth {
   const bytes = tuples.reduce((sum, tuple) => sum + tuple.bytes.length, 0);
   const isCopy = tuples.some(({ original }) => original !== undefined);
@@ -49,7 +58,7 @@ export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Gro
     addedBytes: bytes,
     fileBytes: 0,
     writes: tuples.length,
-    isWork: false,
+    reserves: 0,
     isCopy,
   };
 }
@@ -58,14 +67,15 @@ export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Gro
  * The growth of a whole transaction, which its home checks once. If each part checked the write rate, the earlier parts
  * could use it up. The size is known only for a write of several tuples.
  */
-export function growthOfParts({ space, parts, isBatch }: CommitChange): Growth {
+export function growthOfParts(commit: CommitChange): Growth {
+  const { space, parts, isBatch } = commit;
   const actions = flatMap(parts, ({ changes }) => changes.map(({ action }) => action));
   const tuples = flatMap(actions, (action) => ('tuple' in action ? action.tuple : []));
   const guarded = actions.filter((action) => 'template' in action);
   return merge(growthOfWrites(space, isBatch ? tuples : []), {
     addedBytes: 0,
     writes: tuples.length + guarded.length,
-    isWork: actions.some(({ kind }) => kind === 'claim'),
+    reserves: reservesFor(commit),
   });
 }
 
@@ -76,7 +86,7 @@ export function growthOfSettlements(space: SpaceId, claims: readonly SettledClai
     if (settlement.kind === 'wait')
       bytes += (settlement.need?.template.length ?? 0) * (1 + settlement.partitions.length);
   }
-  return { space, tuples: 0, bytes, addedBytes: bytes, fileBytes: 0, writes: 0, isWork: true };
+  return { space, tuples: 0, bytes, addedBytes: bytes, fileBytes: 0, writes: 0, reserves: 1 };
 }
 
 /** What an intent does to the size of its space. */
@@ -133,9 +143,9 @@ export function quotaUse(
 export function growthOfEffects(
   { tuples: store }: Pick<PartitionState, 'tuples'>,
   { space, effects }: Footprint,
-  isWork: boolean,
+  reserves: number,
 ): Growth {
-  const growth = { space, tuples: 0, bytes: 0, addedBytes: 0, fileBytes: 0, writes: 0, isWork };
+  const growth = { space, tuples: 0, bytes: 0, addedBytes: 0, fileBytes: 0, writes: 0, reserves };
   for (const { kind, tuple, contents, step, completes } of effects) {
     const row = tuple === undefined ? noRow : store.rowOf(tuple);
     if (contents !== undefined) growth.writes += 1;

@@ -15,7 +15,6 @@ import type {
   OutcomeQuery,
   Prepare,
   RequestedPart,
-  Stage,
   Verdict,
   Vote,
 } from '../../../schema/gen/coordination.ts';
@@ -25,11 +24,10 @@ import { storedOutcome } from '../../partition/apply.ts';
 import { partWork } from '../../partition/entry-work.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { nameOf } from '../../partition/store/intents.ts';
-import { growthOfEffects } from '../context/growth.ts';
+import { growthOfEffects, reservesFor } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import { ageOfNow, type ChangeProposer, type SentChange } from '../tuples/change-proposer.ts';
-import type { LaterStages } from '../tuples/pipeline-stages.ts';
 import { withoutMovedClaims, withoutOtherHolders } from './moved-claims.ts';
 import { numberWrites } from './number-writes.ts';
 import type { PartPreparer, PartRequest, ReadyPart } from './part-preparer.ts';
@@ -54,7 +52,6 @@ interface Attempt {
   readonly change: CommitChange;
   /** The part of this partition. Empty once that is prepared like the others. */
   own: PartRequest;
-  readonly stage: Stage | undefined;
   /** Y5: the positions of claims that were not found, with one item for each partition that lacks the claim. */
   readonly missing: number[];
   /** See CommitCommand. Filled in as the votes arrive. */
@@ -83,23 +80,16 @@ export class Coordinator {
   readonly #context: LeaderContext;
   readonly #parts: PartPreparer;
   readonly #changes: ChangeProposer;
-  readonly #stages: LaterStages;
   /** T5: the attempts that have asked partitions to prepare, and can still commit. By their counters. */
   readonly #open = new Map<number, Attempt>();
   /** The in-flight ABORT entries that answer outcome queries, to deduplicate repeated queries. */
   readonly #aborting = new Set<string>();
   #counter = 0;
 
-  constructor(
-    context: LeaderContext,
-    parts: PartPreparer,
-    changes: ChangeProposer,
-    stages: LaterStages,
-  ) {
+  constructor(context: LeaderContext, parts: PartPreparer, changes: ChangeProposer) {
     this.#context = context;
     this.#parts = parts;
     this.#changes = changes;
-    this.#stages = stages;
     this.participant = new Participant(context, parts, (verdict, { attempt }) => {
       const vote = { kind: 'vote', attempt, from: context.partition, verdict } as const;
       if (attempt.home === context.partition) this.vote(vote);
@@ -132,11 +122,8 @@ export class Coordinator {
       this.#changes.settle(sent, earlier);
       return;
     }
-    const stage = this.#stages.stageOf(change);
-    if (stage !== undefined) this.#stages.observe(space, stage);
     const { changes: requested = [], reads = [] } = parts[0] ?? {};
     const { changes, missing } = withoutMovedClaims(this.#context, space, requested);
-    const isWork = parts.some((part) => part.changes.some(({ action }) => action.kind === 'claim'));
     const isPart = parts.length > 1;
     // Defer the quota check until the other parts have reported how much they free.
     const freed = isPart
@@ -149,7 +136,7 @@ export class Coordinator {
       changes,
       reads,
       place: change.place,
-      isWork,
+      reserves: reservesFor(change),
       isPart,
       sent,
       freed,
@@ -160,7 +147,6 @@ export class Coordinator {
       sent,
       change,
       own,
-      stage,
       missing: [...missing],
       batch: change.isBatch ? flatMap(parts, (part) => part.changes.map(() => 0)) : undefined,
       work: 0,
@@ -226,8 +212,8 @@ export class Coordinator {
       return;
     }
     const { partition: home, leadership, nowMs } = this.#context;
-    const { space, age, isWork } = attempt.own;
-    const { stage, sent } = attempt;
+    const { space, age, reserves } = attempt.own;
+    const { sent } = attempt;
     const { layout } = sent.message;
     if (attempt.prepared === undefined) {
       this.#counter += 1;
@@ -252,9 +238,8 @@ export class Coordinator {
         age,
         space,
         part,
-        isWork,
+        reserves,
         layout,
-        stage,
         place: attempt.change.place,
         isBatch: attempt.change.isBatch,
         isFirst: partitions.length === 0 && part.partition === sent.busyIn,
@@ -268,11 +253,6 @@ export class Coordinator {
     const { partition, ports } = this.#context;
     if (request.part.partition === partition) this.participant.prepare(request, own.freed);
     else ports.sendLeader(request.part.partition, request);
-  }
-
-  prepare(message: Prepare): void {
-    if (message.stage !== undefined) this.#stages.observe(message.space, message.stage);
-    this.participant.prepare(message);
   }
 
   vote({ attempt: id, from, verdict }: Vote): void {
@@ -365,7 +345,7 @@ export class Coordinator {
   ): RequestRejection | undefined {
     if (batch !== undefined || (net.tuples <= 0 && net.bytes <= 0)) return undefined;
     const { state, ports } = this.#context;
-    const growth = growthOfEffects(state, footprint, own.isWork);
+    const growth = growthOfEffects(state, footprint, own.reserves);
     const [tuples, bytes] = [growth.tuples + net.tuples, growth.bytes + net.bytes];
     return ports.overQuota(
       merge(growth, { tuples, bytes, writes: 1, isPart: true, isAdmitted: true }),

@@ -53,7 +53,7 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   /** Set if the transaction has waited. */
   readonly place: Place | undefined;
   /** See Prepare. */
-  readonly isWork: boolean;
+  readonly reserves: number;
   /** Whether the transaction has other parts. */
   readonly isPart: boolean;
   /** In the home: the call. It counts towards the memory of waiting requests. */
@@ -215,10 +215,10 @@ export class PartPreparer {
   }
 
   #checkGrowth(
-    { isWork, isPart, freed }: PartRequest,
+    { reserves, isPart, freed }: PartRequest,
     footprint: Footprint,
   ): RequestRejection | undefined {
-    const growth = growthOfEffects(this.#context.state, footprint, isWork);
+    const growth = growthOfEffects(this.#context.state, footprint, reserves);
     return rejectionOfGrowth(this.#context, merge(growth, { isPart }), freed);
   }
 

@@ -576,10 +576,10 @@ export class TransactionReads {
     const timestampMs = this.#context.ports.timestampMs();
     const isQueue = this.#context.queues.plan(query.space, query.template) !== undefined;
     return all.map((seen) => {
-      if (typeof seen === 'number') return rankOf(this.#context, query, tuples.idOf(seen), false);
+      if (typeof seen === 'number') return rankOf(this.#context, query, tuples.idOf(seen));
       const { row } = seen;
       return {
-        isLaterStage: false,
+        makesRoom: false,
         alternative: alternativeOf(seen, query, view),
         key: keyOf(0),
         writtenAtMs:

@@ -1,7 +1,7 @@
 /** Finds the unlocked tuples that a take can get, and says whether locked ones would match, too. */
 
 import { merge } from '../../../base/collections.ts';
-import { counterOf, type SessionId, type TimestampMs, type TupleId } from '../../../base/ids.ts';
+import type { SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { rowContentBytes } from '../../partition/jobs/described.ts';
@@ -321,8 +321,8 @@ export class FreeMatchFinder {
     return count >= lacking ? hidden : 0;
   }
 
-  /** Finds the newest unlocked matches whose ids have a higher counter. Undefined if there are too few. */
-  newest(query: Query, counter: number): readonly TupleId[] | undefined {
+  /** Finds the newest unlocked matches. Undefined if there are too few. */
+  newest(query: Query): readonly TupleId[] | undefined {
     const { state } = this.#context;
     const { rows } = state.tuples;
     let next = state.tuples.list(query.space)?.youngest ?? noRow;
@@ -330,8 +330,7 @@ export class FreeMatchFinder {
       index: '',
       next: () => {
         const row = next;
-        if (row === noRow || counterOf(rows.id(row)) <= counter || walk.looked === newestRowsMax)
-          return noRow;
+        if (row === noRow || walk.looked === newestRowsMax) return noRow;
         next = rows.previous(row);
         return row;
       },

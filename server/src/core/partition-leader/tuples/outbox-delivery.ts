@@ -1,4 +1,5 @@
 import type { PartitionId } from '../../../base/ids.ts';
+import { reservesMax } from '../../../base/limits.ts';
 import type { Deliver, Delivered } from '../../../schema/gen/coordination.ts';
 import type { MergeCommand, OutboxMessage } from '../../../schema/gen/log.ts';
 import type { OutboxMessagePlace } from '../../../schema/gen/results.ts';
@@ -240,12 +241,15 @@ export class OutboxMessages {
   }
 
   /**
-   * Events that another partition has sent get twice the reserve. Otherwise workers that fill the
-   * reserve could keep them out.
+   * Events that another partition has sent get one reserve more than workers, which could
+   * otherwise keep them out.
    */
   get #isFull(): boolean {
     const { ports, limits } = this.#context;
-    return ports.full() !== undefined && ports.usedReserveBytes() >= 2 * limits.workReserveBytes;
+    return (
+      ports.full() !== undefined &&
+      ports.usedReserveBytes() >= (reservesMax + 1) * limits.workReserveBytes
+    );
   }
 
   #delivery(partition: PartitionId): Delivery {

@@ -5,15 +5,11 @@ import type { Query, Rank } from '../../../schema/gen/coordination.ts';
 import { firstWrittenAtMs } from '../../partition/tuples/write.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 
-/**
- * Call it before the offer locks the tuple, because that adds to the load of its key. `isNewest`: the take gets the
- * newest matches instead of the oldest.
- */
+/** Call it before the offer locks the tuple, because that adds to the load of its key. */
 export function rankOf(
   { state, queues }: LeaderContext,
   { template, order, needsRoom }: Query,
   tuple: TupleId,
-  isNewest: boolean,
 ): Rank {
   const { tuples } = state;
   const row = tuples.rowOf(tuple);
@@ -22,7 +18,7 @@ export function rankOf(
   const alternative = ranked?.findIndex((each) => tuples.matches(row, each)) ?? 0;
   const fairKey = order === undefined ? queues.fairKey(row) : undefined;
   return {
-    isLaterStage: needsRoom?.slots.includes(slot) ?? isNewest,
+    makesRoom: needsRoom?.slots.includes(slot) ?? false,
     alternative: Math.max(0, alternative),
     key: order === undefined ? keyOf(queues.priority(row)) : tuples.positionOf(row, order).key,
     turn: fairKey && {

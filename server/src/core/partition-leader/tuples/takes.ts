@@ -46,7 +46,6 @@ import { type IsAhead, noScope } from '../wait-queue/reservations.ts';
 import { earlierIntent } from './earlier-intents.ts';
 import { endingJobs, isMisfit } from './ending-jobs.ts';
 import { type Found, FreeMatchFinder, judgeForTake } from './free-match-finder.ts';
-import { LaterStages } from './pipeline-stages.ts';
 import { isByAge, rankOf } from './rank.ts';
 import { TakeSearch } from './take-search.ts';
 import {
@@ -62,12 +61,6 @@ import {
  */
 const offerLapseMs = 200;
 
-/**
- * How long a take that prefers later pipeline stages is paused if this partition has none, in ms. Longer than a round
- * trip, so that other partitions can offer theirs first.
- */
-const laterStagesMs = 10;
-
 /** Caps each sample of the acceptance latency, in ms, so that a suspended router cannot skew the average. */
 const acceptMsMax = 1_000;
 
@@ -82,7 +75,6 @@ const reservationLost = {
 
 /** Gives takes their tuples (W1). */
 export class Takes implements Service<WaitingTake> {
-  readonly stages: LaterStages;
   readonly #context: LeaderContext;
   readonly #finder: FreeMatchFinder;
   readonly #all = new WaitingTakes();
@@ -104,7 +96,6 @@ export class Takes implements Service<WaitingTake> {
   constructor(context: LeaderContext) {
     this.#context = context;
     this.#finder = new FreeMatchFinder(context);
-    this.stages = new LaterStages(context, this.#finder);
   }
 
   get count(): number {
@@ -222,7 +213,7 @@ export class Takes implements Service<WaitingTake> {
     if (this.#canHand(waiter)) return waiter.tuples;
     const hasLapsed = waiter.state === 'paused' && waiter.tuples.length > 0;
     const found = hasLapsed ? this.#finderFor(waiter).free(waiter.query) : undefined;
-    return found?.isEnough ? (this.stages.choose(waiter.query, false) ?? found.tuples) : noTuples;
+    return found?.isEnough ? this.#choose(waiter.query, found) : noTuples;
   }
 
   /** Whether the tuples of an offer are still free for this take, even if the offer has expired. */
@@ -437,16 +428,7 @@ export class Takes implements Service<WaitingTake> {
     // Semantics 3.34: a take that neither waits nor claims must not miss the jobs of an index that is being built.
     const mayMiss = found.isPending && waiter.hadNoWait && query.claim === undefined;
     if (found.isEnough && !mayMiss) {
-      const later = this.stages.choose(query, !waiter.isDirect && waiter.heldUntilMs === 0);
-      if (later?.length === 0) {
-        this.#enter(waiter, 'paused');
-        waiter.heldUntilMs = this.#context.nowMs + laterStagesMs;
-        this.#context.parked.parkUntil(waiter.heldUntilMs, () => this.#continue(waiter));
-        this.#pass(waiter);
-        return;
-      }
-      // After the pause for later stages, the newest jobs are only a guess, so do not rank them as a later stage.
-      this.#give(waiter, later ?? found.tuples, later !== undefined && waiter.heldUntilMs === 0);
+      this.#give(waiter, this.#choose(query, found));
       return;
     }
     this.#enter(waiter, 'waiting');
@@ -456,6 +438,11 @@ export class Takes implements Service<WaitingTake> {
     if (found.isPending) this.#awaitQueues(waiter);
     else if (!this.#awaitsReservation(waiter, found.hidden)) this.#pass(waiter);
     this.#sayEmpty(waiter, found);
+  }
+
+  /** A worker whose results wait for room gets the newest matches. The oldest would only cause more results. */
+  #choose(query: Query, found: Found): readonly TupleId[] {
+    return (query.needsRoom && this.#finder.newest(query)) ?? found.tuples;
   }
 
   /**
@@ -506,18 +493,13 @@ export class Takes implements Service<WaitingTake> {
   }
 
   /** W1: hands the tuples over to a direct take, or offers them to any other. */
-  #give(waiter: WaitingTake, tuples: readonly TupleId[], isNewest = false): void {
+  #give(waiter: WaitingTake, tuples: readonly TupleId[]): void {
     if (waiter.isDirect) {
       this.#hand(waiter, tuples);
       return;
     }
     const { query } = waiter;
-    const rank = rankOf(
-      this.#context,
-      query,
-      present(tuples[0], 'an offer must have a tuple'),
-      isNewest,
-    );
+    const rank = rankOf(this.#context, query, present(tuples[0], 'an offer must have a tuple'));
     this.#enter(waiter, 'offered', tuples);
     this.#offerCount += 1;
     waiter.offer = this.#offerCount;
@@ -582,11 +564,9 @@ export class Takes implements Service<WaitingTake> {
   /** The tuple of a direct take was gone. The waiters before it get new tuples first. */
   #searchAgain(waiter: WaitingTake): void {
     this.#enter(waiter, 'paused');
-    this.#context.parked.defer(() => this.#continue(waiter));
-  }
-
-  #continue(waiter: WaitingTake): void {
-    if (waiter.state === 'paused') this.#match(waiter);
+    this.#context.parked.defer(() => {
+      if (waiter.state === 'paused') this.#match(waiter);
+    });
   }
 
   /**

@@ -101,10 +101,6 @@ export class WaitingTake extends WaitingCall implements Waiter {
   isTold = false;
   /** Whether the take must end without a tuple, unless one is already on its way. */
   isCancelled = false;
-  /**
-   * Until when the take is paused so that other partitions can offer later pipeline stages, in ms. 0 if it never was.
-   */
-  heldUntilMs = 0;
   /** Number of its latest offer, even if that has expired. 0 if there was none. */
   offer = 0;
   /** Set while that offer is open. */

@@ -28,6 +28,8 @@ interface WorkerSlot {
   readonly counts: Record<JobState, number>;
   /** Whether the batch has failed as a whole. */
   hasFailed: boolean;
+  /** Grows with each slot that the worker fills. */
+  readonly serial: number;
 }
 
 /** `reported`: the worker has reported its end. `blocked`: the partition has no room for that end. */
@@ -65,6 +67,7 @@ export class AssignedJobs {
   /** How many slots have ended: so far, when the last take began, and when the last take beyond the concurrency began. */
   readonly #ended = { now: 0, atTake: 0, atSpare: -1 };
   #watchAfterMs = watchAfterMs;
+  #serial = 0;
 
   constructor(context: WorkerContext) {
     this.#context = context;
@@ -90,6 +93,13 @@ export class AssignedJobs {
   /** Whether the results of a job wait for room. */
   get lacksRoom(): boolean {
     return this.#slots.blocked > 0;
+  }
+
+  /** The `serial` of the job, or batch, that the worker has got last and still has. */
+  latestSerial(): number {
+    let latest = 0;
+    for (const { slot } of this.all()) latest = Math.max(latest, slot.serial);
+    return latest;
   }
 
   /** While there is room, the next job is claimed together with the end of the last one. */
@@ -119,7 +129,8 @@ export class AssignedJobs {
   add(assignments: readonly Assignment[], ping: number | undefined): void {
     const { nowMs, options } = this.#context;
     const counts = { running: 0, reported: 0, blocked: 0 };
-    const slot: WorkerSlot = { counts, hasFailed: false };
+    this.#serial += 1;
+    const slot: WorkerSlot = { counts, hasFailed: false, serial: this.#serial };
     if (this.lacksRoom && this.#used >= options.concurrency)
       this.#ended.atSpare = this.#ended.atTake;
     for (const assignment of assignments) {

@@ -15,6 +15,7 @@ import {
   type Identity,
   type Request,
   type RequestedTransaction,
+  type RequestedTuple,
   type SettleItem,
   type SpaceRef,
   settledBytes,
@@ -78,6 +79,8 @@ export class Settlements {
   readonly #jobs: AssignedJobs;
   readonly #sizes: BatchBackoff;
   #unsent: Settlement[] = [];
+  /** While results wait for room: the slot that the worker had filled last at the last flush. */
+  #latestSerial: number | undefined;
 
   constructor(
     context: WorkerContext,
@@ -151,7 +154,17 @@ export class Settlements {
       if (outcome.kind !== 'complete') return `settle in ${originOf(item)}`;
       return onlyWrites(outcome) ? `commit in ${originOf(item)}` : item;
     });
+    this.#latestSerial = this.#jobs.lacksRoom ? this.#jobs.latestSerial() : undefined;
     for (const settlements of requests.values()) this.#send(settlements);
+  }
+
+  /**
+   * Whether results can use the second reserve (semantics 10.4). A worker without room gets the newest jobs, and only
+   * its latest one can grow. So it finishes a pipeline depth first, which needs little room.
+   */
+  #feedsWorker({ job, report }: Settlement): boolean {
+    if (job === undefined || job.slot.serial !== this.#latestSerial) return false;
+    return resultsOf(report.item).some((result) => this.#context.isJob(result));
   }
 
   #add(settlement: Settlement): void {
@@ -171,16 +184,15 @@ export class Settlements {
     const items = settlements.map(({ report }) => report.item);
     const tuples = items.reduce((sum, item) => sum + tupleCount(item), 0);
     const bytes = items.reduce((sum, item) => sum + bytesOf(item), 0);
-    if (items.length > 1 && (tuples > manyMax || bytes > limits.messageBytesMax))
+    if (items.length > 1 && (tuples > manyMax || bytes > limits.messageBytesMax)) {
       this.#sendHalves(settlements);
-    else
-      ports.call(
-        requestFor(
-          options.space,
-          settlements.map(({ report }) => report),
-        ),
-        (answer) => this.#answered(settlements, answer),
-      );
+      return;
+    }
+    const reports = settlements.map(({ report }) => report);
+    const feedsWorker = settlements.every((settlement) => this.#feedsWorker(settlement));
+    ports.call(requestFor(options.space, reports, feedsWorker), (answer) =>
+      this.#answered(settlements, answer),
+    );
   }
 
   #sendHalves(settlements: readonly Settlement[]): void {
@@ -241,8 +253,8 @@ export class Settlements {
     const { outcome } = report.item;
     if (endsClaim(outcome)) this.#jobs.setState(job, 'blocked');
     if (outcome.kind !== 'complete') return;
-    const results = flatMap(outcome.changes, (change) => ('tuple' in change ? change.tuple : []));
-    this.blockedResults = { slots: this.#context.slotsOf(results.slice(0, manyMax)) };
+    const results = resultsOf(report.item).slice(0, manyMax);
+    this.blockedResults = { slots: this.#context.slotsOf(results) };
   }
 
   /** Finds out why a claim has ended, or why its job is ending. */
@@ -337,12 +349,17 @@ function ownReport({ tuple, revision }: ClaimKey, outcome: SettleItem['outcome']
   return { id: 0, item: { tuple, revision, outcome } };
 }
 
+function resultsOf({ outcome }: ReportedItem): RequestedTuple[] {
+  if (outcome.kind !== 'complete') return [];
+  return flatMap(outcome.changes, (change) => ('tuple' in change ? change.tuple : []));
+}
+
 function onlyWrites({ changes, reads }: RequestedTransaction): boolean {
   return reads.length === 0 && changes.every(({ kind }, at) => at === 0 || kind === 'write');
 }
 
 /** The reports are all completions, or none is. */
-function requestFor(space: SpaceRef, reports: readonly Report[]): Request {
+function requestFor(space: SpaceRef, reports: readonly Report[], feedsWorker: boolean): Request {
   const items = reports.map(({ item }) => item);
   const completions = flatMap(items, ({ outcome }) => (outcome.kind === 'complete' ? outcome : []));
   const [first, report] = [completions[0], reports[0]];
@@ -354,9 +371,12 @@ function requestFor(space: SpaceRef, reports: readonly Report[]): Request {
       items: items as SettleItem[],
       many: true,
     };
-  if (onlyWrites(first))
-    return commitOf(space, transactionOf(flatMap(completions, ({ changes }) => changes)));
-  return merge(commitOf(space, first), { operation: operationOf(report, first) });
+  const isShared = onlyWrites(first);
+  const transaction = isShared
+    ? transactionOf(flatMap(completions, ({ changes }) => changes))
+    : first;
+  const commit = commitOf(space, feedsWorker ? merge(transaction, { feedsWorker }) : transaction);
+  return isShared ? commit : merge(commit, { operation: operationOf(report, first) });
 }
 
 /** X5: a handler acts on the outcome of its transaction. So each copy of its report must get the same one (T6). */

@@ -1,6 +1,6 @@
 /** What the parts of a worker share: its options, its calls to the router, and its stream. */
 
-import { errorRow } from '@tuplet/proto';
+import { errorRow, FieldOffsets, matchTuple, noMeter } from '@tuplet/proto';
 import { flatMap } from '../../../base/collections.ts';
 import type { Cancel, Clock } from '../../../base/environment.ts';
 import type { Slot, SpaceId } from '../../../base/ids.ts';
@@ -66,6 +66,16 @@ export class WorkerContext {
     if (isFailure(space)) return undefined;
     const target = space.target(this.options.template, 'template', true);
     return isFailure(target) ? undefined : target;
+  }
+
+  /** Whether a tuple is valid, and matches the worker's template. */
+  isJob(tuple: RequestedTuple): boolean {
+    const space = this.ports.spaces.resolve(this.options.space);
+    const placed = isFailure(space) ? space : space.place(tuple, 'tuple');
+    const template = this.target()?.template;
+    if (isFailure(placed) || template === undefined) return false;
+    const { bytes } = placed.tuple;
+    return matchTuple(template, bytes, new FieldOffsets().scan(bytes), noMeter);
   }
 
   /** The slots of these tuples, without invalid ones. */

@@ -20,12 +20,6 @@ import type { Peers } from '../context/peers.ts';
  */
 const quotaTellMs = 1_000;
 
-/**
- * Workers need room for their results even if producers keep a space full. Otherwise no work would
- * ever be finished. So changes of existing tuples can fill a space up to this multiple of its quota.
- */
-const workShare = 2;
-
 /** The growth of a space through a change or an entry. */
 interface Growth extends TupleUse {
   /** Number of tuples that it writes. */
@@ -84,10 +78,10 @@ export class Quotas {
     if (record === undefined) return undefined;
     const { name, id } = record;
     const { writeRateMax } = quotas;
-    const full = this.#fullness(record, quotas, growth, growth.isWork ? workShare : 1);
+    const full = this.#fullness(record, quotas, growth);
     if (full !== undefined) return full;
     // The results of workers count, but are always accepted: otherwise finished work would be lost.
-    if (growth.isWork || growth.isPart || writeRateMax === 0) return undefined;
+    if (growth.reserves > 0 || growth.isPart || writeRateMax === 0) return undefined;
     // A single call can overdraw the rate. Otherwise a large one could never pass.
     const needed = growth.isShared ? growth.writes : 1;
     if (this.#leftOf(id, writeRateMax).count >= needed) return undefined;
@@ -165,9 +159,10 @@ export class Quotas {
     { id, name }: Pick<SpaceRecord, 'id' | 'name'>,
     { tuplesMax, bytesMax }: SpaceQuotas,
     growth: ChangeGrowth,
-    share: number,
   ): RequestRejection | undefined {
     if (growth.tuples <= 0 && growth.bytes <= 0) return undefined;
+    // Each reserve is as large as the quota. Without one, no job could finish while producers keep the space full.
+    const share = 1 + growth.reserves;
     const use = this.#useOf(id);
     const groups = this.#options.groups().filter(({ epoch }) => epoch !== undefined);
     const handed = sumOf(groups.map(({ state }) => state.tuples.handedIn(id)));
@@ -187,7 +182,7 @@ export class Quotas {
         return { reason: 'REQUEST_TOO_LARGE', message };
       }
       if (growth.isAdmitted || use[unit] + excess + adds <= max * share) continue;
-      const more = `${adds} more would exceed ${share === 1 ? '' : 'twice '}its quota of ${max}`;
+      const more = `${adds} more would exceed ${['', 'twice ', 'three times '][growth.reserves]}its quota of ${max}`;
       const message =
         excess === 0
           ? `space ${name} is full: it has ${use[unit]} ${unit}, and ${more}; take tuples, or ${fix}`

@@ -494,27 +494,7 @@ test('on a full node, results and steps fit into a reserve, and those that add n
   t.is(settle(group, third, complete()), undefined);
 });
 
-test('when half of the reserve is used, a worker for two stages gets the newest results first [10.4]', (t) => {
-  const group = newGroup();
-  const session = withSession(group);
-  const both = template('job', any, any);
-  let sequence = 0;
-  const next = (matching = both): StoredTuple => {
-    sequence += 1;
-    claim(group, session, sequence, matching);
-    return claimed(group);
-  };
-  const fields = ({ bytes }: StoredTuple): string => decodeTuple(bytes).join();
-  put(group, ...[1, 2, 3].map((n) => newTuple('job', 'split', n)));
-  group.full = 'memory';
-  settle(group, next(), complete(...[1, 2, 3].map((n) => newTuple('job', 'part', n))));
-  t.is(fields(next()), 'job,split,2');
-  group.usedReserveBytes = limits.workReserveBytes;
-  t.is(fields(next(template('job', 'part', any))), 'job,part,1', 'other workers keep the order');
-  t.deepEqual([next(), next(), next()].map(fields), ['job,part,3', 'job,part,2', 'job,split,3']);
-});
-
-test('a worker that needs room gets the newest job, even from a leader that has seen no results [10.4]', (t) => {
+test('a worker that needs room gets the newest job [10.4]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   put(group, newTuple('job', 'split'), newTuple('job', 'part'));
@@ -677,7 +657,7 @@ test('for quotas, a completion makes room for the tuple that it removes [10.10]'
   claim(group, session, 1);
   const tuple = claimed(group);
   settle(group, tuple, complete(newTuple('out', 1), newTuple('out', 2)));
-  t.like(group.growth, { tuples: 1, bytes: tuple.bytes.length, writes: 2, isWork: true });
+  t.like(group.growth, { tuples: 1, bytes: tuple.bytes.length, writes: 2, reserves: 1 });
 });
 
 test('a take without a claim skips a job with steps, and keeps waiting [5.22]', (t) => {

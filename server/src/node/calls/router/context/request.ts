@@ -140,6 +140,8 @@ export interface RequestedTransaction {
   readonly handsOver?: true;
   /** See Validate. */
   readonly readOnlyUser?: string;
+  /** See CommitChange. */
+  readonly feedsWorker?: true;
 }
 
 export interface FlushRequest {

@@ -88,12 +88,9 @@ function planOf(
   if (isFailure(parts)) return parts;
   const { id, layout } = space;
   const { partition } = present(parts[0], 'a change must have a partition');
+  const { place, feedsWorker } = transaction;
   return [
-    {
-      partition,
-      change: { kind: 'commit', space: id, age, parts, place: transaction.place },
-      layout,
-    },
+    { partition, change: { kind: 'commit', space: id, age, parts, place, feedsWorker }, layout },
   ];
 }
 

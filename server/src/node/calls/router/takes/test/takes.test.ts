@@ -98,7 +98,7 @@ function receive(
 
 function rankedOffer(caller: Caller, from: PartitionId, n: number, more: Partial<Rank> = {}): void {
   const age = { writtenAtMs: 50, id: 5 };
-  const rank = { isLaterStage: false, alternative: 0, key: keyOf(0), ...age, ...more };
+  const rank = { makesRoom: false, alternative: 0, key: keyOf(0), ...age, ...more };
   receive(caller, from, {
     kind: 'offer',
     operation: operation(session, 1),
@@ -131,8 +131,7 @@ test('C6: a take accepts the best offer, whichever comes first [3.24]', (t) => {
     [{ ...turn(1, 8), writtenAtMs: 51 }, turn(0, 9)],
     [{ ...turn(2, 9, 2), writtenAtMs: 49 }, turn(0, 0)],
     [{ writtenAtMs: 51 }, { key: keyOf(9) }, { needsRoom: { slots: [] } }],
-    [{ isLaterStage: true, writtenAtMs: 51 }, { key: keyOf(9) }],
-    [{ isLaterStage: true }, { writtenAtMs: 51 }, { needsRoom: { slots: [] } }],
+    [{ makesRoom: true }, { writtenAtMs: 51 }, { needsRoom: { slots: [] } }],
   ];
   for (const [better, worse, more] of pairs)
     for (const order of [

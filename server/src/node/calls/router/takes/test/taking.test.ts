@@ -80,7 +80,7 @@ const offer = {
   kind: 'offer',
   operation: operation(),
   offer: 1,
-  rank: { isLaterStage: false, alternative: 0, key: new Uint8Array(), writtenAtMs: 0, id: 0 },
+  rank: { makesRoom: false, alternative: 0, key: new Uint8Array(), writtenAtMs: 0, id: 0 },
   isByAge: true,
 } as const;
 
