@@ -106,7 +106,7 @@ export const shopMutants: readonly Mutant[] = [
   ),
   one(
     'a new stream does not return the jobs that never arrived',
-    `${workers}/worker-sessions.js`,
+    'server/dist/src/node/calls/router/sessions/proxy-session.js',
     '{ lowWatermark: lastSequence, partition }',
     '{ partition }',
   ),

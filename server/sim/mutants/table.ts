@@ -184,8 +184,8 @@ const receipts: readonly Mutant[] = [
   one(
     "the low watermark of a node's session passes an unconfirmed receipt",
     ownSessions,
-    'open.tuples = tuples;',
-    'open.tuples = tuples;\n        this.#close(open);',
+    'this.proxy.endTake(sequence, tuples);',
+    'this.proxy.endTake(sequence, []);',
   ),
   one(
     'a receipt ignores its session and sequence number',

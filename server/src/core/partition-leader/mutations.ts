@@ -4,7 +4,7 @@ import type { SettledClaim } from '../../schema/gen/log.ts';
 import { noRow } from '../partition/store/rows.ts';
 import { rejectionOfChange } from './context/admission.ts';
 import type { LeaderContext } from './context/leader-context.ts';
-import { retryPauseMs } from './jobs/retry-backoff.ts';
+import { retryBackoffMs } from './jobs/retry-backoff.ts';
 import { Coordinator } from './transactions/coordinator.ts';
 import type { PartPreparer } from './transactions/part-preparer.ts';
 import type { SentChange } from './tuples/change-proposer.ts';
@@ -90,7 +90,7 @@ export class Mutations {
     const reason = budgets.fittingReason(space, settlement.reason);
     const errors =
       row === noRow ? 0 : state.tuples.rows.failures(row) - state.jobs.of(row).failures.crashes;
-    const retryMs = settlement.retryMs ?? retryPauseMs(tuple, errors);
+    const retryMs = settlement.retryMs ?? retryBackoffMs(tuple, errors);
     return { ...claim, settlement: { ...settlement, reason, retryMs } };
   }
 }

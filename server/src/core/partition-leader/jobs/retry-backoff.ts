@@ -10,7 +10,7 @@ const retryMsMax = 300_000;
  * Returns how long a failed tuple waits for its next attempt, in ms. The pause varies by up to a
  * quarter between tuples, so that jobs that failed together do not return together.
  */
-export function retryPauseMs(tuple: TupleId, errors: number): number {
+export function retryBackoffMs(tuple: TupleId, errors: number): number {
   const pauseMs = Math.min(retryMsMin * 2 ** errors, retryMsMax);
   const spread = (Math.imul((tuple + errors) | 0, 0x9e_37_79_b1) >>> 0) / 2 ** 32;
   return Math.round(pauseMs * (0.75 + spread / 2));

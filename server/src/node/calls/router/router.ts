@@ -189,6 +189,10 @@ export class Router {
     this.#sessions = new NodeSessions(
       {
         call: (request, answer) => void this.#begin(request, answer),
+        after: (delayMs, run) =>
+          void this.#clock.after(delayMs, () => {
+            if (!this.#closed) run();
+          }),
         nowMs: () => this.#clock.monotonicMs(),
         wallMs: () => this.#clock.wallMs(),
         soon: () => this.#flushSoon(),

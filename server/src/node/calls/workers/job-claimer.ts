@@ -10,13 +10,13 @@ import { type Failure, isFailure } from '../../../schema/failure.ts';
 import type { BlockedResults } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
-import type { Answer } from '../router/context/request.ts';
+import { type Answer, retryPauseMs } from '../router/context/request.ts';
 import { Backlogs } from './backlogs.ts';
 import type { BatchBackoff } from './batch-backoff.ts';
 import { type ClaimedJob, detached } from './messages.ts';
 import { Standby, type StandbyTake, standbyMs } from './standby.ts';
 import { WaitingBatch } from './waiting-batch.ts';
-import { retryPauseMs, type WorkerContext } from './worker-context.ts';
+import type { WorkerContext } from './worker-context.ts';
 import { sessionLost, type WorkerSessions } from './worker-sessions.ts';
 
 /** Maximum number of open takes, besides those of `Standby`. With more, each would return fewer jobs. */

@@ -16,6 +16,7 @@ import {
   type Request,
   type RequestedTransaction,
   type RequestedTuple,
+  retryPauseMs,
   type SettleItem,
   type SpaceRef,
   settledBytes,
@@ -28,7 +29,7 @@ import { fieldOf } from '../router/transactions/commit.ts';
 import { type AssignedJob, type AssignedJobs, interruptionIn } from './assigned-jobs.ts';
 import type { BatchBackoff } from './batch-backoff.ts';
 import type { Report, ReportedItem, TakenClaim } from './messages.ts';
-import { retryPauseMs, type WorkerContext } from './worker-context.ts';
+import type { WorkerContext } from './worker-context.ts';
 import type { WorkerSessions } from './worker-sessions.ts';
 
 /** With these reasons, a partition rejects results until there is room. */

@@ -1,6 +1,6 @@
 /** What the parts of a worker share: its options, its calls to the router, and its stream. */
 
-import { errorRow, FieldOffsets, matchTuple, noMeter } from '@tuplet/proto';
+import { FieldOffsets, matchTuple, noMeter } from '@tuplet/proto';
 import { flatMap } from '../../../base/collections.ts';
 import type { Cancel, Clock } from '../../../base/environment.ts';
 import type { Slot, SpaceId } from '../../../base/ids.ts';
@@ -9,9 +9,6 @@ import type { ClaimKey } from '../../../schema/gen/log.ts';
 import type { Answer, Request, RequestedTuple } from '../router/context/request.ts';
 import type { SpaceDirectory, Target } from '../router/context/routing.ts';
 import type { ToWorker, WorkerOptions } from './messages.ts';
-
-/** Pause before a call is repeated, unless its error names one, in ms. */
-const retryMsDefault = 100;
 
 /** Functions of the gateway that a worker uses. */
 export interface WorkerPorts {
@@ -31,12 +28,6 @@ export interface WorkerPorts {
   wake(): void;
   /** Ends the stream, with OK if there is no failure. The worker is then `disconnected`. */
   end(failure?: Failure): void;
-}
-
-/** The pause before a call is repeated, in ms. Undefined if the call has succeeded, or cannot succeed. */
-export function retryPauseMs(answer: Answer): number | undefined {
-  if (!isFailure(answer) || !errorRow(answer.reason).retryable) return undefined;
-  return answer.retryMs ?? retryMsDefault;
 }
 
 export class WorkerContext {
@@ -119,15 +110,6 @@ export class WorkerContext {
   watch({ tuple, revision }: ClaimKey, waitMs: number, answered: (answer: Answer) => void): Cancel {
     const { space } = this.options;
     return this.ports.call({ kind: 'watch-claim', space, tuple, revision, waitMs }, answered);
-  }
-
-  /** Repeats a call until its answer is final, or the stream has ended. */
-  retry(request: Request, answered: (answer: Answer) => void = () => {}): void {
-    this.ports.call(request, (answer) => {
-      const pauseMs = retryPauseMs(answer);
-      if (pauseMs === undefined) answered(answer);
-      else this.after(pauseMs, () => this.retry(request, answered));
-    });
   }
 
   close(): void {

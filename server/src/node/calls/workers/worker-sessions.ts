@@ -2,27 +2,17 @@
  * The sessions of a worker's claims (protocol X1 to X3). New claims use the newest session. An older one
  * stays open until its last job has ended.
  */
-import { manyMax } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { groupBy } from '../../../base/group-by.ts';
-import {
-  originOf,
-  type PartitionId,
-  type Sequence,
-  type SessionId,
-  type TupleId,
-} from '../../../base/ids.ts';
-import { limits } from '../../../base/limits.ts';
+import { originOf, type PartitionId, type SessionId, type TupleId } from '../../../base/ids.ts';
 import { rootOf } from '../../../core/cluster/lineage.ts';
-import { type Failure, isFailure } from '../../../schema/failure.ts';
+import type { Failure } from '../../../schema/failure.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
-import type { AcknowledgeRequest } from '../router/context/request.ts';
+import type { Receipt } from '../router/context/request.ts';
+import { ProxySession, type ProxySessionPorts } from '../router/sessions/proxy-session.ts';
 import type { TakenClaim } from './messages.ts';
 import type { WorkerContext } from './worker-context.ts';
 
-const firstSequence = 1 as Sequence;
-/** No take has this number, so as a low watermark it closes them all. */
-const lastSequence = (2 ** 48) as Sequence;
 /** So many sessions are renewed before other streams get their turn. */
 const renewalsMax = 32;
 
@@ -31,31 +21,20 @@ export const sessionLost: Failure = {
   message: 'the session of this stream has ended; open another stream, and answer each ping',
 };
 
-interface Session {
-  readonly id: SessionId;
-  /** The open takes, the oldest first, each with those of its tuples that still need a receipt. */
-  readonly takes: Map<Sequence, Set<TupleId>>;
-  nextSequence: Sequence;
-  /** Number of takes, jobs and acknowledgements that need the session. */
-  uses: number;
-  state: 'open' | 'renewing' | 'closing';
-}
-
 /** A session of an earlier stream, with the claims that the worker still has in each partition. */
 interface Inherited {
-  readonly session: Session;
+  readonly session: ProxySession;
   readonly claims: ReadonlyMap<PartitionId, readonly TakenClaim[]>;
 }
 
-type Done = (isConfirmed: boolean) => void;
-
 export class WorkerSessions {
   readonly #context: WorkerContext;
-  readonly #sessions = new Map<SessionId, Session>();
+  /** Each job holds its session, and so does `#current`. */
+  readonly #sessions = new Map<SessionId, ProxySession>();
   /** The sessions that `flush` must renew. */
-  readonly #due = new Set<Session>();
+  readonly #due = new Set<ProxySession>();
   /** The session for new takes. */
-  #current: Session | 'opening' | 'none' | 'retired' = 'none';
+  #current: ProxySession | 'opening' | 'none' | 'retired' = 'none';
 
   constructor(context: WorkerContext) {
     this.#context = context;
@@ -68,52 +47,43 @@ export class WorkerSessions {
   /** Whether a take can begin. If not, opens a session for it. */
   prepare(): boolean {
     const session = this.#current;
-    if (session === 'none') this.#open();
-    if (typeof session === 'string') return false;
-    if (session.nextSequence - lowWatermark(session) < limits.sessionOperationsMax) return true;
-    // A partition that does not answer keeps a take open.
+    if (session === 'opening' || session === 'retired') return false;
+    // A session runs out of room if a partition that does not answer keeps a take open.
+    if (session !== 'none' && session.hasRoom) return true;
     this.#open();
     return false;
   }
 
   /** Begins a take after `prepare`. End it with `taken` or `returnTake`. */
   beginTake(): SessionOperation {
-    const session = this.#current as Session;
-    const sequence = session.nextSequence;
-    session.nextSequence = (sequence + 1) as Sequence;
-    session.takes.set(sequence, new Set());
-    session.uses += 1;
-    return { kind: 'session', session: session.id, sequence, lowWatermark: lowWatermark(session) };
+    return (this.#current as ProxySession).beginTake();
   }
 
   /** A take has claimed these tuples. Call `ended` for each of them later. */
   taken({ session: id, sequence }: SessionOperation, tuples: readonly TupleId[]): void {
     const session = this.#get(id);
-    if (tuples.length === 0) session.takes.delete(sequence);
-    else session.takes.set(sequence, new Set(tuples));
-    session.uses += tuples.length;
-    this.#release(session);
+    session.hold(tuples.length);
+    session.endTake(sequence, tuples);
   }
 
-  /** K3: a take may have claimed tuples in this partition. 0: in any. */
-  returnTake(operation: SessionOperation, partition: PartitionId | 0): void {
-    const { session, sequence } = operation;
-    this.#acknowledge(this.#get(session), { returned: [{ sequence, partition }] });
-    this.taken(operation, []);
+  /** K3: a take without an answer may have claimed tuples in this partition. 0: in any. */
+  returnTake({ session: id, sequence }: SessionOperation, partition: PartitionId | 0): void {
+    const session = this.#get(id);
+    session.returnTakes([{ sequence, partition }]);
+    session.endTake(sequence, []);
   }
 
   /** The claim has ended, so it needs neither a receipt nor its session. */
   ended(claim: TakenClaim): void {
     const session = this.#get(claim.session);
-    received(session, claim);
-    this.#release(session);
+    session.settle(claim);
+    session.release();
   }
 
   /** X2: the worker has confirmed that it has these jobs. */
   confirm(claims: readonly TakenClaim[]): void {
-    for (const [id, ofSession] of groupBy(claims, ({ session }) => session))
-      for (const its of groupBy(ofSession, (claim) => this.#rootOf(originOf(claim))).values())
-        this.#sendReceipts(this.#get(id), its);
+    for (const [id, its] of groupBy(claims, ({ session }) => session))
+      this.#get(id).sendReceipts(its.map(receiptOf));
   }
 
   /** X3: keeps the jobs that a worker still has, and returns those that have never reached it. */
@@ -144,12 +114,8 @@ export class WorkerSessions {
     const { ports } = this.#context;
     for (const session of [...this.#due].slice(0, renewalsMax)) {
       this.#due.delete(session);
-      if (session.state !== 'open') continue;
-      session.state = 'renewing';
-      ports.call({ kind: 'keep-session', session: session.id }, (answer) => {
-        if (session.state === 'renewing') session.state = 'open';
-        const isLost = isFailure(answer) && answer.reason === 'SESSION_EXPIRED';
-        if (isLost && session === this.#current) ports.end(sessionLost);
+      session.renew((outcome) => {
+        if (outcome === 'expired' && session === this.#current) ports.end(sessionLost);
       });
     }
     if (this.#due.size > 0) ports.wake();
@@ -159,7 +125,7 @@ export class WorkerSessions {
   retire(): void {
     const session = this.#current;
     this.#current = 'retired';
-    if (typeof session !== 'string') this.#release(session);
+    if (typeof session !== 'string') session.release();
   }
 
   /** Handles one session at a time, the last one first, so that many of them cause no burst of calls. */
@@ -168,11 +134,11 @@ export class WorkerSessions {
     if (last === undefined || this.#context.isClosed) return;
     const { session, claims } = last;
     const next = (): void => {
-      this.#release(session);
+      session.release();
       this.#closeTakes(partition, left);
     };
-    this.#sendReceipts(session, claims.get(partition) ?? [], (isConfirmed) => {
-      if (isConfirmed) this.#acknowledge(session, { lowWatermark: lastSequence, partition }, next);
+    session.sendReceipts((claims.get(partition) ?? []).map(receiptOf), (isConfirmed) => {
+      if (isConfirmed) session.closeTakes(partition, next);
       else next();
     });
   }
@@ -192,7 +158,7 @@ export class WorkerSessions {
       // The worker has named this session before it existed, for example in another cluster.
       if (this.#sessions.has(answer.session)) return ports.end(sessionLost);
       const session = this.#add(answer.session, 1);
-      if (this.#current === 'retired') return this.#release(session);
+      if (this.#current === 'retired') return session.release();
       this.#current = session;
       ports.send({ kind: 'session', session: session.id });
     });
@@ -207,64 +173,22 @@ export class WorkerSessions {
     });
   }
 
-  #add(id: SessionId, uses: number): Session {
-    const takes = new Map<Sequence, Set<TupleId>>();
-    const session: Session = { id, takes, nextSequence: firstSequence, uses, state: 'open' };
+  #add(id: SessionId, holds: number): ProxySession {
+    const context = this.#context;
+    const ports: ProxySessionPorts = {
+      call: (request, answered) => context.ports.call(request, answered),
+      after: (delayMs, run) => context.after(delayMs, run),
+    };
+    const session = new ProxySession(id, holds, ports, () => this.#sessions.delete(id));
     this.#sessions.set(id, session);
     return session;
   }
 
-  #get(id: SessionId): Session {
+  #get(id: SessionId): ProxySession {
     return present(this.#sessions.get(id), 'a session must stay while it is used');
   }
-
-  #release(session: Session): void {
-    session.uses -= 1;
-    if (session.uses > 0) return;
-    session.state = 'closing';
-    // If this fails, the session expires.
-    this.#context.ports.call({ kind: 'close-session', session: session.id }, () =>
-      this.#sessions.delete(session.id),
-    );
-  }
-
-  /** The claims must be in one partition, so that an answer confirms all receipts of its request. */
-  #sendReceipts(session: Session, claims: readonly TakenClaim[], done?: Done): void {
-    if (claims.length === 0) {
-      done?.(true);
-      return;
-    }
-    const receipts = claims.slice(0, manyMax).map(({ sequence, tuple }) => ({ sequence, tuple }));
-    this.#acknowledge(session, { receipts }, (isConfirmed) => {
-      if (!isConfirmed) return done?.(false);
-      for (const receipt of receipts) received(session, receipt);
-      this.#sendReceipts(session, claims.slice(manyMax), done);
-    });
-  }
-
-  #acknowledge(session: Session, parts: Partial<AcknowledgeRequest>, done?: Done): void {
-    const request: AcknowledgeRequest = {
-      kind: 'acknowledge',
-      session: session.id,
-      lowWatermark: lowWatermark(session),
-      receipts: [],
-      returned: [],
-      ...parts,
-    };
-    session.uses += 1;
-    this.#context.retry(request, (answer) => {
-      done?.(answer.kind === 'received');
-      this.#release(session);
-    });
-  }
 }
 
-function lowWatermark({ takes, nextSequence }: Session): Sequence {
-  const [oldest = nextSequence] = takes.keys();
-  return oldest;
-}
-
-function received({ takes }: Session, claim: Pick<TakenClaim, 'sequence' | 'tuple'>): void {
-  const tuples = takes.get(claim.sequence);
-  if (tuples?.delete(claim.tuple) && tuples.size === 0) takes.delete(claim.sequence);
+function receiptOf({ sequence, tuple }: TakenClaim): Receipt {
+  return { sequence, tuple };
 }

@@ -1,5 +1,7 @@
-import { manyMax } from '@tuplet/proto';
-import { present } from '../../../../base/assert.ts';
+/**
+ * The node's own sessions, for takes from clients without a session (semantics 4.23). The node renews them by its clock,
+ * and sends a receipt when it has written the tuple to the client's connection.
+ */
 import {
   nodeProgram,
   type PartitionId,
@@ -10,20 +12,11 @@ import {
 } from '../../../../base/ids.ts';
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
 import type { SessionOperation } from '../../../../schema/gen/log.ts';
-import type { Answer, Receipt, Request, ReturnedTake } from '../context/request.ts';
+import type { Receipt, ReturnedTake } from '../context/request.ts';
+import { ProxySession, type ProxySessionPorts } from './proxy-session.ts';
 
-/** Unconfirmed receipts are resent after this time, in ms. */
-const receiptAgainMs = 200;
-/**
- * How many sequence numbers one of the node's sessions uses above its low watermark. Below the
- * 4,096 that a session can use (thresholds.md).
- */
-const ownSessionOperationsMax = 4_000;
-
-/** Functions of the router that the node's own sessions use. */
-interface OwnSessionPorts {
-  /** Starts a call in the router. Can call `answer` before it returns. */
-  call(request: Request, answer: (answer: Answer) => void): void;
+/** Functions of the router. `call` can answer before it returns. */
+interface OwnSessionPorts extends ProxySessionPorts {
   nowMs(): number;
   wallMs(): number;
   /** Calls `flush` at the end of the turn. */
@@ -62,30 +55,20 @@ interface Borrower {
   restart(): void;
 }
 
-/** An open operation. */
-interface Open {
-  readonly sequence: Sequence;
-  readonly borrower: Borrower;
-  state: 'taking' | 'delivered' | 'lost';
-  /** delivered: tuples that the client has received and whose receipts are not confirmed. */
-  tuples: readonly TupleId[];
-  /** lost: the partition that returns the tuples to the space. */
-  partition: PartitionId | 0 | undefined;
-  /** When the partitions were last told that it has ended. Infinity if they need not be told again. */
-  toldMs: number;
-  onClosed: (() => void) | undefined;
+/** A time by both clocks, in ms. */
+interface Instant {
+  readonly monotonicMs: number;
+  readonly wallMs: number;
 }
 
-/**
- * The node's own sessions, for takes from clients without a session (semantics 4.23). They are
- * opened when needed and kept alive. The number of operations above a session's low watermark is
- * limited.
- */
 export class NodeSessions {
   readonly #ports: OwnSessionPorts;
   readonly #leaseMs: number;
-  readonly #sessions: Set<OwnSession> = new Set();
+  readonly #sessions = new Set<OwnSession>();
+  /** The session for new takes. */
   #current: OwnSession | undefined;
+  /** The takes that wait while a session is being opened. */
+  #waiting: Borrower[] = [];
 
   constructor(ports: OwnSessionPorts, leaseMs: number) {
     this.#ports = ports;
@@ -94,15 +77,8 @@ export class NodeSessions {
 
   /** Requests an operation. The take starts now, or when a session is open. */
   borrow(borrower: Borrower): void {
-    if (this.#current === undefined || !this.#current.admits) {
-      this.#current = new OwnSession(this.#ports, this.#leaseMs, (session) => {
-        this.#sessions.delete(session);
-        if (this.#current === session) this.#current = undefined;
-      });
-      this.#sessions.add(this.#current);
-      this.#current.open();
-    }
-    this.#current.borrow(borrower);
+    if (this.#current?.admits) this.#current.begin(borrower);
+    else if (this.#waiting.push(borrower) === 1) this.#open();
   }
 
   /** Sends the receipts of this turn. */
@@ -110,19 +86,15 @@ export class NodeSessions {
     for (const session of this.#sessions) session.flush();
   }
 
-  /** Keeps sessions alive, and resends what was not confirmed. */
+  /** Keeps the sessions alive. */
   tick(): void {
-    for (const session of this.#sessions) {
-      session.tick();
-      // This session has expired, or had no free sequence numbers while an old take held its low
-      // watermark back. It closes when it owes no receipts and that take has ended.
-      if (session !== this.#current || !session.admits) session.close();
-    }
+    for (const session of this.#sessions) session.tick();
+    if (this.#current?.admits === false) this.#retire();
   }
 
   /** Closes all sessions in which no take is open, because the node is shutting down. */
   close(): void {
-    for (const session of this.#sessions) session.close();
+    for (const { proxy } of this.#sessions) if (!proxy.hasOpenTakes) proxy.close();
   }
 
   /** Whether receipts are still unconfirmed for tuples that clients have received. */
@@ -132,212 +104,134 @@ export class NodeSessions {
 
   /** Whether the router must call `tick`. */
   get wantsTicks(): boolean {
-    return this.#sessions.size > 0;
+    return this.#sessions.size > 0 || this.#waiting.length > 0;
+  }
+
+  #retire(): void {
+    this.#current?.proxy.release();
+    this.#current = undefined;
+  }
+
+  #open(): void {
+    this.#retire();
+    const sent = instantOf(this.#ports);
+    const leaseMs = this.#leaseMs;
+    const request = { kind: 'open-session', leaseMs, name: 'node', program: nodeProgram } as const;
+    this.#ports.call(request, (answer) => {
+      const waiting = this.#waiting;
+      this.#waiting = [];
+      if (isFailure(answer)) for (const borrower of waiting) borrower.begin(answer);
+      if (answer.kind !== 'session-opened') return;
+      const session: OwnSession = new OwnSession(answer.session, this.#ports, leaseMs, sent, () =>
+        this.#sessions.delete(session),
+      );
+      this.#sessions.add(session);
+      this.#current = session;
+      for (const borrower of waiting) this.borrow(borrower);
+    });
   }
 }
 
 class OwnSession {
+  readonly proxy: ProxySession;
   readonly #ports: OwnSessionPorts;
   readonly #leaseMs: number;
-  readonly #gone: (session: OwnSession) => void;
-  #state: 'opening' | 'open' | 'gone' = 'opening';
+  readonly #onEnded: () => void;
   /**
-   * Whether the lease was over once. The servers may have been away and still know the session, so
-   * the node renews it until the receipts are confirmed. New takes use another one.
+   * `lapsed`: the lease was over once. The servers may have been away and still know the session, so the node renews it
+   * until the receipts are confirmed. New takes use another one.
    */
-  #hasLapsed = false;
-  #id: SessionId | undefined;
-  #keptMs = 0;
-  /** The same time as `#keptMs`, by the wall clock. */
-  #keptWallMs = 0;
-  #keeping = false;
-  #nextSequence = 1 as Sequence;
-  /** No operation below this is open. */
-  #lowWatermark = 1 as Sequence;
-  /** Open operations, the oldest first. */
-  readonly #open: Map<number, Open> = new Map();
-  #waiting: Borrower[] = [];
-  /** Ended takes that their partitions must be told about. */
-  #due: Open[] = [];
+  #state: 'open' | 'lapsed' | 'ended' = 'open';
+  /** When the last successful keep-alive was sent. */
+  #kept: Instant;
+  /** The takes whose outcome has not reached their clients. */
+  readonly #taking = new Map<Sequence, Borrower>();
+  /** What `flush` must send. */
+  readonly #receipts: Receipt[] = [];
+  readonly #returned: ReturnedTake[] = [];
+  /** Number of flushes whose receipts are not confirmed. */
+  #unconfirmed = 0;
 
-  constructor(ports: OwnSessionPorts, leaseMs: number, gone: (session: OwnSession) => void) {
+  constructor(
+    id: SessionId,
+    ports: OwnSessionPorts,
+    leaseMs: number,
+    opened: Instant,
+    onEnded: () => void,
+  ) {
     this.#ports = ports;
     this.#leaseMs = leaseMs;
-    this.#gone = gone;
+    this.#kept = opened;
+    this.#onEnded = onEnded;
+    this.proxy = new ProxySession(id, 1, ports, () => this.#end());
   }
 
-  /** Whether the session accepts more operations. */
   get admits(): boolean {
-    if (this.#state === 'gone' || this.#hasLapsed) return false;
-    // A partition accepts a limited number of operations above the low watermark, finished or not.
-    const { length } = this.#waiting;
-    return this.#nextSequence - this.#lowWatermark + length < ownSessionOperationsMax;
+    return this.#state === 'open' && this.proxy.hasRoom;
   }
 
   get owesReceipts(): boolean {
-    return [...this.#open.values()].some(({ state }) => state === 'delivered');
+    return this.#receipts.length + this.#unconfirmed > 0;
   }
 
-  open(): void {
-    const sentMs = this.#ports.nowMs();
-    this.#keptWallMs = this.#ports.wallMs();
-    const leaseMs = this.#leaseMs;
-    const request = { kind: 'open-session', leaseMs, name: 'node', program: nodeProgram } as const;
-    this.#ports.call(request, (answer) => {
-      if (answer.kind === 'session-opened') this.#opened(answer.session, sentMs);
-      else if (isFailure(answer)) this.#failed(answer);
-    });
-  }
-
-  borrow(borrower: Borrower): void {
-    if (this.#state === 'opening') this.#waiting.push(borrower);
-    else this.#begin(borrower);
-  }
-
-  /** Tells the partitions what is due. All receipts of a take go into one request. */
-  flush(): void {
-    if (this.#due.length === 0 || this.#id === undefined) return;
-    const due = this.#due.splice(0);
-    let begin = 0;
-    let count = 0;
-    for (const [at, { tuples }] of due.entries()) {
-      const more = Math.max(1, tuples.length);
-      if (count + more > manyMax) {
-        this.#tell(due.slice(begin, at));
-        begin = at;
-        count = 0;
-      }
-      count += more;
-    }
-    this.#tell(due.slice(begin));
-  }
-
-  tick(): void {
-    const now = this.#ports.nowMs();
-    if (this.#state === 'open') {
-      if (now - this.#keptMs >= this.#leaseMs) this.#lapse();
-      if (!this.#keeping && now - this.#keptMs >= this.#leaseMs / 3) this.#keep(now);
-    }
-    for (const open of this.#open.values()) {
-      if (now - open.toldMs < receiptAgainMs) continue;
-      open.toldMs = Number.POSITIVE_INFINITY;
-      this.#due.push(open);
-    }
-    this.flush();
-  }
-
-  /** Closes the session if no take needs it. Its end also returns tuples that no client has got. */
-  close(): void {
-    if (this.#state !== 'open' || this.#waiting.length > 0) return;
-    if ([...this.#open.values()].some(({ state }) => state !== 'lost')) return;
-    this.#state = 'gone';
-    this.#gone(this);
-    const session = present(this.#id, 'an open session must have an id');
-    // If this fails, the session expires, because it gets no more keep-alives.
-    this.#ports.call({ kind: 'close-session', session }, () => {});
-  }
-
-  #opened(id: SessionId, sentMs: number): void {
-    this.#id = id;
-    this.#state = 'open';
-    this.#keptMs = sentMs;
-    for (const borrower of this.#waiting.splice(0)) this.#begin(borrower);
-  }
-
-  #failed(failure: Failure): void {
-    this.#state = 'gone';
-    this.#gone(this);
-    for (const borrower of this.#waiting.splice(0)) borrower.begin(failure);
-  }
-
-  #begin(borrower: Borrower): void {
-    const session = present(this.#id, 'an open session must have an id');
-    const sequence = this.#nextSequence;
-    this.#nextSequence = (sequence + 1) as Sequence;
-    const open: Open = {
-      sequence,
-      borrower,
-      state: 'taking',
-      tuples: [],
-      partition: undefined,
-      toldMs: Number.POSITIVE_INFINITY,
-      onClosed: undefined,
-    };
-    this.#open.set(sequence, open);
+  begin(borrower: Borrower): void {
+    const operation = this.proxy.beginTake();
+    const { sequence } = operation;
+    this.#taking.set(sequence, borrower);
     borrower.begin({
-      operation: {
-        kind: 'session',
-        session,
-        sequence,
-        lowWatermark: this.#lowWatermark,
-      },
+      operation,
       isHeld: () => this.#isHeld(),
-      empty: () => this.#close(open),
-      delivered: (tuples) => this.#delivered(open, tuples),
+      empty: () => {
+        if (this.#taking.delete(sequence)) this.proxy.endTake(sequence, []);
+      },
+      delivered: (tuples) => this.#delivered(sequence, tuples),
       lost: (tuples) => {
         const [first = 0, other] = new Set(tuples.map(partitionOf));
-        this.#lost(open, other === undefined ? first : 0);
+        this.#lost({ sequence, partition: other === undefined ? first : 0 });
         this.#ports.soon();
       },
       // Not at once: an overloaded partition rejects many takes, and `tick` sends them together.
-      inDoubt: (partition) => this.#lost(open, partition),
+      inDoubt: (partition) => this.#lost({ sequence, partition }),
       giveBack: (returned) => {
-        open.onClosed = returned;
-        this.#lost(open, 0);
-        this.#ports.soon();
+        this.#taking.delete(sequence);
+        this.proxy.returnTakes([{ sequence, partition: 0 }], returned);
+        this.proxy.endTake(sequence, []);
       },
       expired: () => this.#lapse(),
     });
   }
 
-  #delivered(open: Open, tuples: readonly TupleId[]): void {
-    if (open.state !== 'taking') return;
-    open.state = 'delivered';
-    open.tuples = tuples;
-    // The client received its tuples only after the session had ended here. `flush` no longer
-    // handles this session, but its home partition may still accept the receipts.
-    if (this.#state === 'gone') this.#tell([open]);
-    else {
-      this.#due.push(open);
-      this.#ports.soon();
+  flush(): void {
+    if (this.#receipts.length > 0) {
+      this.#unconfirmed += 1;
+      this.proxy.sendReceipts(this.#receipts.splice(0), () => {
+        this.#unconfirmed -= 1;
+      });
     }
+    if (this.#returned.length === 0) return;
+    const returned = this.#returned.splice(0);
+    this.proxy.returnTakes(returned);
+    for (const { sequence } of returned) this.proxy.endTake(sequence, []);
   }
 
-  #lost(open: Open, partition: PartitionId | 0): void {
-    if (open.state !== 'taking') return;
-    open.state = 'lost';
-    open.partition = partition;
-    this.#due.push(open);
+  tick(): void {
+    const sinceMs = this.#ports.nowMs() - this.#kept.monotonicMs;
+    if (sinceMs >= this.#leaseMs) this.#lapse();
+    if (sinceMs >= this.#leaseMs / 3) this.#renew();
+    this.flush();
   }
 
-  /** Confirms delivered tuples, and lets lost ones return to the space. */
-  #tell(operations: readonly Open[]): void {
-    const now = this.#ports.nowMs();
-    const receipts: Receipt[] = [];
-    const returned: ReturnedTake[] = [];
-    const bySequence = new Map<number, Open>();
-    for (const open of operations) {
-      const { sequence, partition } = open;
-      open.toldMs = now;
-      bySequence.set(sequence, open);
-      for (const tuple of open.tuples) receipts.push({ sequence, tuple });
-      if (partition !== undefined) returned.push({ sequence, partition });
-    }
-    const session = present(this.#id, 'an open session must have an id');
-    const told = { session, lowWatermark: this.#lowWatermark, receipts, returned };
-    this.#ports.call({ kind: 'acknowledge', ...told }, (answer) => {
-      if (answer.kind !== 'received') return; // `tick` sends it again.
-      for (const { sequence, tuple } of answer.receipts) {
-        const open = bySequence.get(sequence);
-        if (open === undefined) continue;
-        open.tuples = open.tuples.filter((each) => each !== tuple);
-        if (open.tuples.length === 0) this.#close(open);
-      }
-      for (const { sequence } of answer.returned) {
-        const open = bySequence.get(sequence);
-        if (open !== undefined) this.#close(open);
-      }
-    });
+  #delivered(sequence: Sequence, tuples: readonly TupleId[]): void {
+    if (!this.#taking.delete(sequence)) return;
+    this.proxy.endTake(sequence, tuples);
+    for (const tuple of tuples) this.#receipts.push({ sequence, tuple });
+    // The router no longer flushes a session that has ended, but a partition may still accept its receipts.
+    if (this.#state === 'ended') this.flush();
+    else this.#ports.soon();
+  }
+
+  #lost(take: ReturnedTake): void {
+    if (this.#taking.delete(take.sequence)) this.#returned.push(take);
   }
 
   /**
@@ -346,41 +240,35 @@ class OwnSession {
    * is suspended. If the wall clock is set forward, the node loses a session but no tuple.
    */
   #isHeld(): boolean {
-    const { nowMs, wallMs } = this.#ports;
-    const sinceMs = Math.max(nowMs() - this.#keptMs, wallMs() - this.#keptWallMs);
-    return this.#state !== 'gone' && sinceMs < this.#leaseMs;
+    const { monotonicMs, wallMs } = instantOf(this.#ports);
+    const sinceMs = Math.max(monotonicMs - this.#kept.monotonicMs, wallMs - this.#kept.wallMs);
+    return this.#state !== 'ended' && sinceMs < this.#leaseMs;
   }
 
-  #keep(now: number): void {
-    const session = present(this.#id, 'an open session must have an id');
-    const wallMs = this.#ports.wallMs();
-    this.#keeping = true;
-    this.#ports.call({ kind: 'keep-session', session }, (answer) => {
-      this.#keeping = false;
-      if (answer.kind === 'session-kept') {
-        this.#keptMs = now;
-        this.#keptWallMs = wallMs;
-      } else if (isFailure(answer) && answer.reason === 'SESSION_EXPIRED') {
-        this.#lapse();
-        this.#state = 'gone';
-        this.#gone(this);
-      }
+  #renew(): void {
+    const sent = instantOf(this.#ports);
+    this.proxy.renew((outcome) => {
+      if (outcome === 'renewed') this.#kept = sent;
+      if (outcome !== 'expired') return;
+      this.#lapse();
+      this.#end();
     });
   }
 
   /** The lease is over. Takes start again in another session, because others may get their tuples. */
   #lapse(): void {
-    if (this.#state === 'gone' || this.#hasLapsed) return;
-    this.#hasLapsed = true;
+    if (this.#state !== 'open') return;
+    this.#state = 'lapsed';
     this.flush();
-    for (const { state, borrower } of this.#open.values())
-      if (state === 'taking') borrower.restart();
+    for (const borrower of [...this.#taking.values()]) borrower.restart();
   }
 
-  #close({ sequence, onClosed }: Open): void {
-    if (!this.#open.delete(sequence)) return;
-    while (this.#lowWatermark < this.#nextSequence && !this.#open.has(this.#lowWatermark))
-      this.#lowWatermark = (this.#lowWatermark + 1) as Sequence;
-    onClosed?.();
+  #end(): void {
+    this.#state = 'ended';
+    this.#onEnded();
   }
+}
+
+function instantOf(ports: OwnSessionPorts): Instant {
+  return { monotonicMs: ports.nowMs(), wallMs: ports.wallMs() };
 }

@@ -1,4 +1,4 @@
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import {
   any,
   RouterBench,
@@ -145,6 +145,18 @@ function own(...requests: TakeOptions[]): Own & { readonly answers: Answer[][] }
   return { bench, session, home: open.to, answers };
 }
 
+const overloaded = { kind: 'rejected', reason: 'TOO_MANY_IN_FLIGHT', message: 'full' } as const;
+
+/** Checks that the node closes its session, and answers its request for another one. */
+function replaceSession(t: ExecutionContext, bench: RouterBench): SessionId {
+  const sent = bench.sent();
+  t.like(sent, [{ message: { kind: 'close-session' } }, { message: { kind: 'open-session' } }]);
+  const { to, message } = sent[1] as (typeof sent)[number];
+  const session = idIn(to as PartitionId, 10) as SessionId;
+  bench.reply(message, to, { kind: 'session-opened', session, leaseMs: 10_000 });
+  return session;
+}
+
 test('4.23 takes without a session share a session of the node, which the first one opens', (t) => {
   const { bench, session, answers } = own({}, {});
   const sent = bench.sent();
@@ -171,6 +183,7 @@ test('4.23 takes without a session share a session of the node, which the first 
   const receipt = bench.one('acknowledge');
   t.deepEqual(receipt.receipts, [{ sequence: 1 as Sequence, tuple: tuples[0]?.id as never }]);
   t.is(receipt.lowWatermark as number, 1, 'the sequence stays open until the receipt is confirmed');
+  bench.reply(receipt, receipt.to, overloaded);
   bench.clock.advance(250);
   t.is(
     bench.one('acknowledge').receipts.length,
@@ -206,6 +219,7 @@ test('4.23 a tuple that a client did not get returns at once, even while an olde
     [first.to as number, first.returned.map(Number), first.lowWatermark as number],
     [1, [2], 1],
   );
+  bench.reply(first, first.to, overloaded);
   bench.clock.advance(250);
   const again = bench.one('acknowledge');
   t.deepEqual(again.returned.map(Number), [2], 'until the partition confirms it');
@@ -218,12 +232,11 @@ test('4.23 a tuple that a client did not get returns at once, even while an olde
 test('K3 a take with an unknown outcome is returned', (t) => {
   const { bench, answers } = own({ waitMs: Number.POSITIVE_INFINITY }, {}, {});
   const [, ...rejected] = bench.sent();
-  const rejection = { kind: 'rejected', reason: 'TOO_MANY_IN_FLIGHT', message: 'full' } as const;
   for (const { to, message } of rejected) {
     bench.breakLink(to);
     bench.lead(to, 1);
     bench.sent();
-    bench.reply(message, to, rejection);
+    bench.reply(message, to, overloaded);
   }
   t.deepEqual(answers[1]?.map(reasonOf), ['OUTCOME_UNKNOWN']);
   t.deepEqual(bench.sent(), [], 'the overloaded partition gets one message for all of them');
@@ -242,7 +255,7 @@ test("the node's session is kept alive, and its takes restart if it ends", (t) =
   if (cancel?.message.kind !== 'end-wait') return t.fail();
   bench.reply(first, first.to, { kind: 'stop', why: 'ended' });
   t.deepEqual(answers[0], []);
-  t.is(bench.one('open-session').kind, 'open-session');
+  t.not(replaceSession(t, bench), session);
 });
 
 for (const why of ['was paused', 'was suspended', 'got no keep-alive answers']) {
@@ -281,11 +294,13 @@ test('K2 an expired session confirms the tuples that clients have received, howe
   t.deepEqual(kinds, ['acknowledge', 'open-session']);
   // No partition has a leader for a minute.
   bench.clock.advance(60_000);
-  const later = new Map(bench.sent().map(({ to, message }) => [message.kind, { to, message }]));
+  const resent = bench.sent();
+  const later = new Map(resent.map(({ to, message }) => [message.kind, { to, message }]));
   const [receipt, keep] = [later.get('acknowledge'), later.get('keep-session')];
   if (receipt === undefined || keep === undefined) return t.fail();
   bench.reply(keep.message, keep.to, { kind: 'session-opened', session, leaseMs: 10_000 });
-  bench.reply(receipt.message, receipt.to, { kind: 'done' });
+  for (const { to, message } of resent)
+    if (message.kind === 'acknowledge') bench.reply(message, to, { kind: 'done' });
   bench.clock.advance(1_000);
   const close = bench.sent().find(({ message }) => message.kind === 'close-session');
   t.like(close?.message, { session });
@@ -374,9 +389,7 @@ test('a take whose session has ended restarts in another session at once', (t) =
   const { bench, answers } = own({ waitMs: Number.POSITIVE_INFINITY });
   const sent = bench.one('take');
   bench.reply(sent, sent.to, { kind: 'stop', why: 'ended' });
-  const open = bench.one('open-session');
-  const session = idIn(open.to as PartitionId, 10) as SessionId;
-  bench.reply(open, open.to, { kind: 'session-opened', session, leaseMs: 10_000 });
+  const session = replaceSession(t, bench);
   t.is(bench.one('take').operation.session, session);
   t.deepEqual(answers[0], []);
 });
@@ -386,9 +399,7 @@ test('a take that restarts in another session keeps its place in the queue [16.2
   const sent = bench.one('take');
   bench.clock.advance(600);
   bench.reply(sent, sent.to, { kind: 'stop', why: 'ended' });
-  const open = bench.one('open-session');
-  const session = idIn(open.to as PartitionId, 10) as SessionId;
-  bench.reply(open, open.to, { kind: 'session-opened', session, leaseMs: 10_000 });
+  replaceSession(t, bench);
   t.is(bench.one('take').query.waitedMs, 600);
 });
 
@@ -427,7 +438,7 @@ test('a long-waiting take does not use up the sequence numbers of later ones', (
       takes += 1;
     } else return t.fail();
   }
-  t.is(takes, 3_999, 'a leader remembers 4,096 sequences above the low watermark');
+  t.is(takes, 4_095, 'a leader remembers 4,096 sequences above the low watermark');
   t.not(used, session);
   bench.reply(waiting, waiting.to, { kind: 'nothing' });
   bench.clock.advance(30);
