@@ -87,7 +87,8 @@ export const folders: Readonly<Record<string, string>> = {
     'Answers the reads of transactions, and decides their commits.',
   'server/src/core/partition-leader/wait-queue':
     'Decides which waiter gets a tuple, reserves it, and parks calls.',
-  'server/src/core/partition-leader/waiters': 'Lets transactions and jobs wait, and wakes them.',
+  'server/src/core/partition-leader/waiting-transactions':
+    'Lets transactions and jobs wait, and wakes them.',
   'server/src/core/partition-leader/jobs': 'Settles claims, and wakes waiting jobs.',
   'server/src/core/partition-leader/events': 'Turns the events of named readers into tuples.',
   'server/src/core/partition-leader/inspection': 'Lists the wait queues for people.',

@@ -4,11 +4,11 @@ import type { Mutant } from './table.ts';
 
 const queue = `${leader}/wait-queue/wait-queue.js`;
 const reservations = `${leader}/wait-queue/reservations.js`;
-const turns = `${leader}/waiters/turns.js`;
-const transactions = `${leader}/waiters/waiting-transactions.js`;
-const jobWaiters = `${leader}/waiters/job-waiters.js`;
-const windows = `${leader}/waiters/reader-windows.js`;
-const groups = `${leader}/waiters/worker-groups.js`;
+const turns = `${leader}/waiting-transactions/turns.js`;
+const transactions = `${leader}/waiting-transactions/waiting-transactions.js`;
+const jobWaiters = `${leader}/waiting-transactions/job-waiters.js`;
+const windows = `${leader}/waiting-transactions/reader-windows.js`;
+const groups = `${leader}/waiting-transactions/worker-groups.js`;
 const finishStep = 'server/dist/src/node/calls/router/procedures/finish-step.js';
 
 function one(name: string, file: string, find: string, replace: string): Mutant {
@@ -19,7 +19,7 @@ export const waitingMutants: readonly Mutant[] = [
   one('Q1: a waiting job loses its priority', jobWaiters, 'priority: urgency,\n', 'priority: 0,\n'),
   one(
     'Q1: a waiting call goes before older jobs',
-    `${leader}/waiters/call-waiters.js`,
+    `${leader}/waiting-transactions/call-waiters.js`,
     'place?.sinceMs ??',
     '0 ??',
   ),
@@ -69,7 +69,7 @@ export const waitingMutants: readonly Mutant[] = [
   ),
   one(
     'Q8: only the first waiter of a change runs again',
-    `${leader}/waiters/reruns.js`,
+    `${leader}/waiting-transactions/reruns.js`,
     'waiters = new Set([first, ...all])',
     'waiters = new Set([first])',
   ),

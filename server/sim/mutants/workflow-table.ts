@@ -7,7 +7,7 @@ const sweeps = `${leader}/jobs/sweeps.js`;
 export const workflowMutants: readonly Mutant[] = [
   one(
     'a new wait does not search the tuples',
-    `${leader}/waiters/turns.js`,
+    `${leader}/waiting-transactions/turns.js`,
     'lane?.head === waiter)\n',
     'false)\n',
   ),

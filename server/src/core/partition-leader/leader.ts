@@ -67,9 +67,9 @@ import { Validations } from './transactions/validations.ts';
 import { OutboxMessages } from './tuples/outbox-delivery.ts';
 import { Reads } from './tuples/reads.ts';
 import { Takes } from './tuples/takes.ts';
-import { CallWaiters } from './waiters/call-waiters.ts';
-import { JobWaiters } from './waiters/job-waiters.ts';
-import { WaitingTransactions } from './waiters/waiting-transactions.ts';
+import { CallWaiters } from './waiting-transactions/call-waiters.ts';
+import { JobWaiters } from './waiting-transactions/job-waiters.ts';
+import { WaitingTransactions } from './waiting-transactions/waiting-transactions.ts';
 
 /** Current numbers of a leader, for operators. */
 export interface LeaderStats {

@@ -3,7 +3,7 @@ import { listedWaitersMax } from '../../../base/limits.ts';
 import { compareRanked, isBefore } from '../search/ranked-list.ts';
 import type { FairShare } from '../wait-queue/fair-shares.ts';
 import type { Waiter } from '../wait-queue/lane.ts';
-import { TransactionWaiter } from '../waiters/transaction-waiter.ts';
+import { TransactionWaiter } from '../waiting-transactions/transaction-waiter.ts';
 
 /** Only the keys that come first can have the first waiters. The others are dropped whenever there are this many. */
 const sharesMax = 8 * listedWaitersMax;

@@ -16,10 +16,10 @@ import { everything, mayOverlap } from '../search/conditions.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import type { Takes } from '../tuples/takes.ts';
 import type { Waiter } from '../wait-queue/lane.ts';
-import type { JobWaiters } from '../waiters/job-waiters.ts';
-import { withoutBounds } from '../waiters/needs.ts';
-import { compileBytes, TransactionWaiter } from '../waiters/transaction-waiter.ts';
-import type { WaitingTransactions } from '../waiters/waiting-transactions.ts';
+import type { JobWaiters } from '../waiting-transactions/job-waiters.ts';
+import { withoutBounds } from '../waiting-transactions/needs.ts';
+import { compileBytes, TransactionWaiter } from '../waiting-transactions/transaction-waiter.ts';
+import type { WaitingTransactions } from '../waiting-transactions/waiting-transactions.ts';
 import { FirstWaiters, hasTurn, WaitersAhead } from './serving-order.ts';
 import { compareQueues, thingOf } from './shared-things.ts';
 

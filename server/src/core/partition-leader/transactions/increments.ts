@@ -23,12 +23,12 @@ import {
   matches,
   namesStrictTag,
   withoutAmounts,
-} from '../waiters/needs.ts';
+} from '../waiting-transactions/needs.ts';
 import type {
   RecordRequest,
   Visitor,
   WaitingTransactions,
-} from '../waiters/waiting-transactions.ts';
+} from '../waiting-transactions/waiting-transactions.ts';
 
 export class Increments {
   readonly #context: LeaderContext;

@@ -33,9 +33,9 @@ import { changeAfter, servesTake } from '../tuples/earlier-intents.ts';
 import type { Takes } from '../tuples/takes.ts';
 import type { Blocker } from '../wait-queue/parked-calls.ts';
 import { aheadOf, type Reservation } from '../wait-queue/reservations.ts';
-import { retryOf } from '../waiters/call-waiters.ts';
-import { TransactionWaiter } from '../waiters/transaction-waiter.ts';
-import type { Visitor, WaitingTransactions } from '../waiters/waiting-transactions.ts';
+import { retryOf } from '../waiting-transactions/call-waiters.ts';
+import { TransactionWaiter } from '../waiting-transactions/transaction-waiter.ts';
+import type { Visitor, WaitingTransactions } from '../waiting-transactions/waiting-transactions.ts';
 import { amountsOf, Increments } from './increments.ts';
 import { type Planned, planChanges } from './planner.ts';
 

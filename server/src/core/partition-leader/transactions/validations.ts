@@ -8,8 +8,8 @@ import { lockedTooLong } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead } from '../context/open-reads.ts';
 import { awaitIntents } from '../context/park-call.ts';
-import { type CallWaiters, retryOf, runAgain } from '../waiters/call-waiters.ts';
-import type { WaitingTransactions } from '../waiters/waiting-transactions.ts';
+import { type CallWaiters, retryOf, runAgain } from '../waiting-transactions/call-waiters.ts';
+import type { WaitingTransactions } from '../waiting-transactions/waiting-transactions.ts';
 
 export class Validations {
   readonly #context: LeaderContext;

@@ -104,7 +104,7 @@ export class JobClaimer {
     // Once there is room, these takes must not get the newest jobs, or wait for every partition.
     for (const take of this.#takes)
       if (roomNeededBy(take.source) && !this.#host.needsRoom()) take.cancel();
-    if (this.#isBackingOff || this.#standsBy()) return;
+    if (this.#isBackingOff || this.#beginStandbyTakes()) return;
     // The slots of takes on standby must not stay empty while another partition has jobs.
     if (this.#freeBeside(this.#standing) <= 0 || this.#host.needsRoom())
       for (const take of this.#standing) take.cancel();
@@ -140,7 +140,7 @@ export class JobClaimer {
   }
 
   /** X7: while no partition has a backlog, begins the missing takes on standby. Returns whether each partition has one. */
-  #standsBy(): boolean {
+  #beginStandbyTakes(): boolean {
     const isPlain = this.#isByAge && this.#context.options.claim.batch === undefined;
     if (!isPlain || !this.#backlogs.isEmpty || this.#host.needsRoom()) return false;
     const partitions = this.#partitions;

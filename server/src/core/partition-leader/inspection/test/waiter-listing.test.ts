@@ -7,7 +7,7 @@ import type { AskWaiters } from '../../../../schema/gen/coordination.ts';
 import { ComparisonMeter } from '../../../partition/store/comparison-meter.ts';
 import { comparedBytes } from '../../../partition/store/test/testing-meter.ts';
 import type { LeaderContext } from '../../context/leader-context.ts';
-import { TransactionWaiter, type Waker } from '../../waiters/transaction-waiter.ts';
+import { TransactionWaiter, type Waker } from '../../waiting-transactions/transaction-waiter.ts';
 import { WaiterListing } from '../waiter-listing.ts';
 
 const space = 1 as SpaceId;

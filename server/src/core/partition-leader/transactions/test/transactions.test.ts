@@ -41,7 +41,7 @@ import {
   withSession,
   write,
 } from '../../test/testing-bed.ts';
-import { headStartMs } from '../../waiters/reruns.ts';
+import { headStartMs } from '../../waiting-transactions/reruns.ts';
 
 const accounts = template('account', any, any);
 
