@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import product
 from typing import Any
 
@@ -13,11 +13,17 @@ _Unpaired = dict[int, dict[str, Any]]
 _SHAPE_PAIRS_MAX = 256
 """Each pair of shapes costs a pass over their elements."""
 
+LOST_KEY = "\0lost"
+"""The only unknown key of an element whose source is not certain, if that may have had some."""
 
-def sources_of(stored: Sequence[Any], output: Sequence[Any]) -> Sequence[Any]:
-    """The source of each element of the output, or None if it is not certain.
 
-    A validator can strip, add and change keys, and also sort or filter the list.
+def sources_of(
+    stored: Sequence[Any], output: Sequence[Any], keeps_order: Callable[[], bool]
+) -> Sequence[Any]:
+    """The source of each element of the output.
+
+    A validator can strip, add and change keys, and also sort or filter the list. `keeps_order` tells
+    whether it leaves lists in order, for elements that their values do not identify.
     """
     if stored == output:
         return stored
@@ -29,9 +35,31 @@ def sources_of(stored: Sequence[Any], output: Sequence[Any]) -> Sequence[Any]:
 
     # A value that the validator returns for one element is left alone in all others. So if it has
     # kept the order, no pairing has more equal values than that by position.
-    if len(stored) == len(output) and equal_leaves({x: x for x in inputs}) >= equal_leaves(sources):
+    in_order = {at: at for at in inputs}
+    seems_in_order = len(stored) == len(output) and equal_leaves(in_order) >= equal_leaves(sources)
+    if seems_in_order:
+        sources = dict(sources.items() & in_order.items())
+    known = {path for leaves in outputs.values() for path in leaves}
+    can_lose = any(inputs[at].keys() - known for at in inputs.keys() - sources.values())
+    if seems_in_order and (not can_lose or keeps_order()):
         return stored
-    return [stored[sources[at]] if at in sources else None for at in outputs]
+    return [
+        stored[sources[at]] if at in sources else _lost_source(each) if can_lose else None
+        for at, each in enumerate(output)
+    ]
+
+
+def _lost_source(output: Any) -> Any:
+    return [_lost_source(each) for each in output] if isinstance(output, list) else {LOST_KEY: True}
+
+
+def mirrored(value: Any) -> Any:
+    """A copy in which all lists are reversed."""
+    if isinstance(value, list):
+        return [mirrored(each) for each in reversed(value)]
+    if isinstance(value, dict):
+        return {key: mirrored(each) for key, each in value.items()}
+    return value
 
 
 def _paired_by_values(before: _Unpaired, after: _Unpaired) -> dict[int, int]:

@@ -16,16 +16,20 @@ interface Shape {
 /** Each pair of an input's and an output's shape costs a pass over their elements. */
 const shapePairsMax = 256;
 
+/** The only unknown key of an element whose source is not certain, if that source may have had unknown keys. */
+export const lostKey = '\0lost';
+
 /**
- * Returns the source of each element of the output, or undefined if it is not certain. A schema can strip, add and
- * change entries, and also sort or filter the list.
+ * Returns the source of each element of the output. A schema can strip, add and change entries, and also sort or filter
+ * the list. `keepsOrder` tells whether the schema leaves lists in order, for elements that their values do not identify.
  */
 export function sourcesOf(
   input: readonly unknown[],
   output: readonly unknown[],
+  keepsOrder: () => boolean,
 ): readonly unknown[] {
   const [inputs, outputs] = [input.map(leavesOf), output.map(leavesOf)];
-  const sources = pairedByValues(new Map(inputs.entries()), new Map(outputs.entries()));
+  const paired = pairedByValues(new Map(inputs.entries()), new Map(outputs.entries()));
   const equalLeaves = (sourceOf: (at: number) => number | undefined): number =>
     outputs.reduce((sum, leaves, at) => {
       const source = inputs[sourceOf(at) ?? -1];
@@ -33,9 +37,32 @@ export function sourcesOf(
     }, 0);
   // A value that the schema returns for one element is left alone in all others. So if it has kept the order, no
   // pairing has more equal values than that by position.
-  const keepsOrder = equalLeaves((at) => at) >= equalLeaves((at) => sources.get(at));
-  if (keepsOrder && input.length === output.length) return input;
-  return output.map((_, at) => input[sources.get(at) ?? -1]);
+  const seemsInOrder =
+    input.length === output.length &&
+    equalLeaves((at) => at) >= equalLeaves((at) => paired.get(at));
+  const sources = seemsInOrder ? new Map([...paired].filter(([to, from]) => to === from)) : paired;
+  const known = new Set(outputs.flatMap((leaves) => [...leaves.keys()]));
+  const used = new Set(sources.values());
+  const canLose = inputs.some(
+    (leaves, at) => !used.has(at) && [...leaves.keys()].some((path) => !known.has(path)),
+  );
+  if (seemsInOrder && (!canLose || keepsOrder())) return input;
+  return output.map((each, at) => {
+    const source = sources.get(at);
+    if (source !== undefined) return input[source];
+    return canLose ? lostSource(each) : undefined;
+  });
+}
+
+function lostSource(output: unknown): unknown {
+  return Array.isArray(output) ? output.map(lostSource) : { [lostKey]: true };
+}
+
+/** A copy in which all lists are reversed. */
+export function mirrored(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(mirrored).reverse();
+  if (!isRecord(value)) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, mirrored(each)]));
 }
 
 /** The position in the input for each position in the output. */

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { isDate } from 'node:util/types';
 import { decodeValue, type KindName, listedValuesMax, Timestamp } from '@tuplet/proto';
 import { errorFor, messageOf, type TupletError } from '../base/error.ts';
+import { lostKey, mirrored } from './list-sources.ts';
 import { hideUnknown, passUnknown, restoreUnknown, withoutUnknown } from './unknown-entries.ts';
 import { dateOf, fromStored, isRecord, valueBytes, type Writable } from './value.ts';
 
@@ -106,6 +107,11 @@ export class FieldSchema {
     const keys = new Set<string>();
     // This pass keeps all keys, and collects their names.
     const whole = restored((key) => keys.add(key).has(key));
+    if (keys.has(lostKey)) {
+      const message =
+        'the schema both changes and rearranges the elements of a list; let it keep unknown keys, or sort and filter elsewhere';
+      throw this.#mismatch('would lose stored keys that it does not know', [{ message }], given);
+    }
     if (keys.size === 0 || isHarmless(whole)) return whole;
     // A schema that migrates an entry also removes it. That entry would overwrite its successor at the next read.
     for (const key of keys) if (!isHarmless(restored((other) => other === key))) keys.delete(key);
@@ -118,7 +124,17 @@ export class FieldSchema {
     const input = withDates(stored);
     const problem = 'has a stored value that no longer fits its schema';
     const output = this.#output(this.#validateStored(input), problem, input);
-    return hideUnknown(input, output, this.#owner);
+    let keepsOrder: boolean | undefined;
+    return hideUnknown(input, output, this.#owner, () => {
+      keepsOrder ??= this.#keepsOrder(input, output);
+      return keepsOrder;
+    });
+  }
+
+  /** A schema that sorts a list does not reverse its output when its input is reversed. */
+  #keepsOrder(input: unknown, output: unknown): boolean {
+    const result = this.#validateStored(mirrored(input));
+    return !result.issues && isDeepStrictEqual(mirrored(result.value), output);
   }
 
   /** Each read runs the schema again. So it must accept its own output, and must not change it a second time. */

@@ -16,13 +16,22 @@ type Entries = Record<string, unknown> & {
 /** Returns the entries to add to a record of a schema's output, given the same record of its input. */
 type Added = (input: Entries, output: Entries) => Entries | undefined;
 
-/** The output for a stored value, which now carries the stripped entries. `owner` names the tag and the field. */
-export function hideUnknown(stored: unknown, output: unknown, owner: string): unknown {
-  return merged(stored, output, (record, known) => {
+/**
+ * The output for a stored value, which now carries the stripped entries. `owner` names the tag and the field. For
+ * `keepsOrder`, see `sourcesOf`.
+ */
+export function hideUnknown(
+  stored: unknown,
+  output: unknown,
+  owner: string,
+  keepsOrder: () => boolean,
+): unknown {
+  const hidden: Added = (record, known) => {
     const stripped = Object.entries(record).filter(([key]) => !Object.hasOwn(known, key));
     const entries = Object.fromEntries(stripped);
     return stripped.length > 0 ? { [unknown]: { owner, entries } } : undefined;
-  });
+  };
+  return merged(stored, output, hidden, keepsOrder);
 }
 
 /** The output for a value of the program, which carries what that value has carried. */
@@ -59,18 +68,23 @@ export function withoutUnknown(value: unknown, copies: Map<unknown, unknown> = n
 }
 
 /** Copies an output, and adds entries to its records. */
-function merged(input: unknown, output: unknown, added: Added): unknown {
+function merged(
+  input: unknown,
+  output: unknown,
+  added: Added,
+  keepsOrder = (): boolean => true,
+): unknown {
   // The input can know its microseconds: see `dateOf`.
   if (isDate(input) && isDate(output) && input.getTime() === output.getTime()) return input;
   if (Array.isArray(input) && Array.isArray(output)) {
     if (isDeepStrictEqual(input, output)) return input;
-    const sources = sourcesOf(input, output);
-    return output.map((each, at) => merged(sources[at], each, added));
+    const sources = sourcesOf(input, output, keepsOrder);
+    return output.map((each, at) => merged(sources[at], each, added, keepsOrder));
   }
   if (!isRecord(input) || !isRecord(output)) return output;
   const entries = Object.entries(output).map(([key, each]) => [
     key,
-    merged(input[key], each, added),
+    merged(input[key], each, added, keepsOrder),
   ]);
   return { ...added(input, output), ...Object.fromEntries(entries) };
 }

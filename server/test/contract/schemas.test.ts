@@ -367,6 +367,15 @@ const lists = {
     [],
     ['ann', 'bob'],
   ],
+  'whose values are all changed': [
+    mails,
+    [
+      { to: 'BOB', by: 'bob' },
+      { to: 'ANN', by: 'ann' },
+    ],
+    [],
+    ['bob', 'ann'],
+  ],
   'filtered by null': [
     z
       .array(z.object({ url: z.string().nullable() }))
@@ -396,6 +405,26 @@ const lists = {
     ['ann', 'bob'],
   ],
 } as const;
+
+const byRecipient = (one: { to: string }, other: { to: string }) => one.to.localeCompare(other.to);
+const shouted = ['BOB', 'ANN', ''].map((to) => ({ to, by: to }));
+const rearranged = {
+  sorts: mails.transform((all) => all.toSorted(byRecipient)),
+  filters: mails.transform((all) => all.filter(({ to }) => to !== '')),
+};
+
+for (const [what, lines] of Object.entries(rearranged))
+  testWithSpace(
+    `a schema that changes all elements and ${what} them loses no entries`,
+    async (t, space) => {
+      const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
+      await space.put(['cart', 1, shouted]);
+      const cart = await space.read(Cart.where());
+      t.regex((await mismatchOf(t, () => space.put(cart))).message, /would lose stored keys/);
+      await space.put(['cart', 1, shouted.map(({ to }) => ({ to }))]);
+      await t.notThrowsAsync(space.put(await space.read(Cart.where())));
+    },
+  );
 
 for (const [what, [schema, stored, appended, owners]] of Object.entries(lists))
   testWithSpace(`unknown entries keep their element in a list ${what}`, async (t, space) => {
