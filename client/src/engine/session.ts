@@ -139,7 +139,10 @@ export class Session {
 
   // The lease
 
-  /** S4: call it before anything is sent, and before the program gets a tuple. */
+  /**
+   * S4: stops using the session once its lease is over, because other clients may then get its tuples. Call it before
+   * anything is sent, and before the program gets a tuple.
+   */
   checkLease(nowMs: number): void {
     if (nowMs < this.expiresAtMs || this.state === 'lapsed') return;
     // This thread may have been blocked while the heartbeat thread renewed the session.

@@ -204,7 +204,7 @@ class SharedTake extends SharedCall<'take'> {
     const sendAll = (): void => {
       for (const member of this.operations) this.host.sendAlone(member);
     };
-    // K3: otherwise the members could miss the tuples that this call has taken.
+    // K3: wait until this call's tuples have returned to the space, or the members could miss them.
     if (this.#sent?.session?.awaitsReturn(this.#sent.sequence, sendAll) !== true) sendAll();
   }
 

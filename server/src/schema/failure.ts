@@ -17,7 +17,7 @@ export interface Failure {
   readonly reason: ErrorReason;
   /**
    * A readable sentence that starts in lower case and contains no data of other clients (semantics
-   * 10.5).
+   * 10.6).
    */
   readonly message: string;
   /** Path of the invalid argument, as named in the API. */
@@ -165,7 +165,7 @@ export const aborted: Failure = { reason: 'CANCELLED', message: 'the client has 
 
 export const claimLost: Failure = describeRejection(rejected('claim-ended'));
 
-/** T12: the client returns such a take (K3). */
+/** T12: a take from several partitions may have got only some tuples, so the client must return it (K3). */
 export const handedInPart: Failure = {
   reason: 'OUTCOME_UNKNOWN',
   message: 'the take may have got some of its tuples; return it, and take again',

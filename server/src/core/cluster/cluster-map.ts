@@ -245,7 +245,7 @@ export class ClusterMap {
     return this.#placements.nodeOf(group, replica) ?? this.#unbornNodeOf(group, replica);
   }
 
-  /** Y1: the child of the pending split has no placement yet. */
+  /** Y1: the child of the pending split has no placement yet, but its replicas are on the nodes of its parent. */
   #unbornNodeOf(group: GroupId, replica: number): NodeId | undefined {
     const pending = this.#pendingChange;
     const parent = pending?.cut && group === pending.child && this.placement(pending.parent);

@@ -101,7 +101,7 @@ export class Lineage {
     counter: number,
     isLater: (split: Split) => boolean,
   ): readonly PartitionId[] | undefined {
-    // M6: the map does not remember all partitions that have had a number.
+    // M6: an id from before a merge can be anywhere, because the map remembers only the last merge of each number.
     if (counter <= (this.mergeOf(writer)?.counter ?? Number.NEGATIVE_INFINITY))
       return [...new Set([this.heirOf(writer), ...this.partitions])];
     return this.partitions.includes(writer) ? descendants(this.splits, writer, isLater) : undefined;

@@ -208,7 +208,10 @@ export class Leader implements RowObserver {
     return planSplit(this.#context, request);
   }
 
-  /** M2: see `encodedContents`. Call it after `windDown`. */
+  /**
+   * M2: the encoded contents that a merge moves to the parent, or why the partition cannot close. Call it after
+   * `windDown`.
+   */
   contents(): Uint8Array | string {
     return encodedContents(this.#context);
   }
@@ -660,7 +663,10 @@ export class Leader implements RowObserver {
     this.#takes.take(from, message);
   }
 
-  /** E3. Logs an entry even if it finds nothing to do. If this leader was replaced, its own state may be outdated. */
+  /**
+   * E3: logs receipts and returned takes, even if it finds nothing to do. If this leader was replaced, its own state
+   * may be outdated.
+   */
   #acknowledge(from: RouterId, message: Acknowledge): void {
     const { call, session, lowWatermark, receipts, returned, canWait } = message;
     const { state, limits } = this.#context;

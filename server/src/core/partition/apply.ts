@@ -1,5 +1,5 @@
 /**
- * Applies each kind of log entry to the state (protocol E1 to E5). Every replica makes every check
+ * Applies each kind of log entry to the state (protocol E1 to E6). Every replica makes every check
  * here (L3). The leader's earlier checks only save work. Checks come first, so an entry takes
  * effect completely or not at all. There is one exception: every entry of a session applies the
  * receipts that it carries, and raises the session's low watermark.
@@ -197,7 +197,7 @@ export function spaceOf(command: Command): SpaceId | undefined {
   return 'space' in command ? command.space : undefined;
 }
 
-/** E2 `WRITE`. */
+/** E2: writes all tuples or none. A repeated operation gets its stored result, so no tuple is written twice. */
 function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
   const { operation, space } = command;
   const early = begin(state, operation);
@@ -258,7 +258,7 @@ function lockedBy(
   return undefined;
 }
 
-/** E1 `ACCEPT`, E1 `HAND`: hands over all tuples or none. */
+/** E1 `HAND`: hands over all tuples or none. */
 function applyHand(state: PartitionParts, command: HandCommand): Outcome {
   const { operation, receipt } = command;
   if (receipt !== undefined) receive(state, operation.session, receipt);
@@ -319,7 +319,7 @@ function applyRenew(state: PartitionParts, command: RenewCommand): Outcome {
   return finish(state, identity, { kind: 'renewed', found, leaseEndMs });
 }
 
-/** E6 `SETTLE`. */
+/** E6: fails, releases or extends claims, or stores their steps. A claim that has ended changes nothing. */
 function applySettle(state: PartitionParts, command: SettleCommand): Outcome {
   const claimed = command.claims.map(({ tuple }) => tuple);
   const early = begin(state, command.operation) ?? lockedBy(state, command.space, claimed);

@@ -79,7 +79,7 @@ export function settle(state: SettleParts, { space, claims }: SettleCommand): Se
     const isEnding = hasBecomeEnding(state, space, claimed);
     if (isEnding) stopped.push(position);
     if (isEnding && kind === 'begin') continue;
-    // Semantics 5.26: the work must not go on.
+    // Semantics 5.26: a job that has become ending must not begin a wait, so its claim is released instead.
     const isRejected = isEnding && kind === 'wait';
     const hasSettled = settleOne(
       state,

@@ -65,7 +65,7 @@ export function notifyHandler(ports: NotifyPorts): (stream: Stream) => void {
 
 /**
  * A node without quorum misses events. End the stream, so that the client resumes at another node
- * (semantics 8.9).
+ * (semantics 8.7).
  */
 const apart: Failure = {
   reason: 'NO_LEADER',

@@ -40,7 +40,7 @@ export function grpcErrorOf(failure: Failure): Error & StatusObject {
 
 /**
  * Converts any thrown error into a failure. A RejectedError keeps its reason. Any other error
- * becomes INTERNAL, without details for the caller (semantics 10.5).
+ * becomes INTERNAL, without details for the caller (semantics 10.6).
  */
 export function failureOf(error: unknown): Failure {
   if (error instanceof RejectedError) return error.failure;

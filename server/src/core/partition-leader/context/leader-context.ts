@@ -70,7 +70,10 @@ export class LeaderContext {
   readonly load: LoadSample;
   /** Tuples that are new, changed or released. Waiters may get them. */
   readonly freed: TupleId[] = [];
-  /** T14: orders intents among the takes. Those of an earlier leader have none. */
+  /**
+   * T14: shows whether an intent is older than a take, which must then not pass it. The intents of an earlier leader
+   * have no serial, and count as older.
+   */
   readonly intentSerials: WeakMap<Intent, number> = new WeakMap();
   /** T14: the intents whose homes can answer before they end. */
   readonly earlyIntents: WeakSet<Intent> = new WeakSet();

@@ -72,7 +72,7 @@ export class OpenRead {
   /** The partition's clock when it got its answer. */
   readAtMs = 0;
   isClosed = false;
-  /** T11: set for a take, and after a conflict. It may have lapsed. */
+  /** T11: keeps newer calls from changing the answer. Set for a take, and after a conflict. It may have lapsed. */
   reservation: Reservation | undefined;
   /** Number of entries in flight that rely on it. */
   pins = 0;
@@ -279,7 +279,8 @@ export class OpenReads implements RowObserver {
       read.onEnded?.();
       this.#unreserve(read);
       charges.set(read, chargeOfRead(read, 'waits'));
-      // Q9 reruns a waiter with a need less often.
+      // Q9: the leader does not see when an order or a limit frees a match, so the read ends soon and its transaction
+      // runs again. `PeriodicReruns` does that for a waiter with a need, but less often.
       if (read.set.isHeldBack && !hasNeed) this.#ends.set(read.counter, nowMs + heldBackMs);
       else this.#ends.delete(read.counter);
     }

@@ -3,7 +3,7 @@ import type { TupleId } from '../../../base/ids.ts';
 import type { Intent } from '../../../schema/gen/log.ts';
 import type { LeaderContext } from './leader-context.ts';
 
-/** How long a change waits for a tuple that a client has, in ms (semantics 3.16, 3.17, 5.29). */
+/** How long a change waits for a tuple that a client has, in ms (semantics 3.17, 15.6). */
 export const busyMsMax = 5_000;
 /** A call gives up after it has waited this long for an intent, in ms. By then, its router has done so. */
 const intentMsMax = 10_000;

@@ -228,7 +228,7 @@ export class Sweeps implements RowObserver {
     });
   }
 
-  /** T4: their transactions may have committed already. */
+  /** T4: waits for the intents that could change the matches, because their transactions may have committed. */
   #awaitChangers(sweep: Sweep): void {
     const { space, template } = sweep.message.selection;
     this.#awaitIntents(sweep, this.#context.state.intents.changersOf(space, template));

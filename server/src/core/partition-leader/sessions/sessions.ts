@@ -321,7 +321,7 @@ const stallMs = 1_000;
 interface Ending {
   /** Partitions that served the session and have not confirmed its end. */
   left: Set<PartitionId>;
-  /** Y9: `left` is complete only in this layout. */
+  /** Y9: `left` is complete only in this layout, because a split or a merge copies sessions to other partitions. */
   layout: number | undefined;
   tellAtMs: number;
 }
@@ -415,7 +415,7 @@ export class SessionHome {
     );
   }
 
-  /** Ends a session that its client has closed (S4). */
+  /** Ends a session that its client has closed (E4). */
   close(from: RouterId, { call, session, owner }: CloseSession): void {
     const home = this.#ownedBy(owner, session);
     if (home === undefined || home.state === 'ended') {

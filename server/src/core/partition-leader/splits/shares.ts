@@ -48,7 +48,7 @@ export class Shares {
     if (queue?.isBuilt === false) return;
     if (queue !== undefined && !this.#accepts(queue, grant)) return;
     const usage = this.#usage(grant, queue);
-    // L2: a newer leader may use more.
+    // L2: only the present leader can report the usage, because a newer one may use more of the limit.
     ports.confirm(() => ports.sendLeader(grant.from, usage));
   }
 

@@ -52,7 +52,7 @@ interface Attempt {
   readonly change: CommitChange;
   /** The part of this partition. Empty once that is prepared like the others. */
   own: PartRequest;
-  /** Y5: the positions of claims that were not found, with one item for each partition that lacks the claim. */
+  /** Y7: the positions of claims that were not found, with one item for each partition that lacks the claim. */
   readonly missing: number[];
   /** See CommitCommand. Filled in as the votes arrive. */
   readonly batch: number[] | undefined;
@@ -315,7 +315,7 @@ export class Coordinator {
     });
   }
 
-  /** Y5: a claim has ended if none of the partitions has it. */
+  /** Y7: a claim has ended if none of the partitions has it. */
   #lostClaim({ change, missing }: Attempt): StoredRejection | undefined {
     if (missing.length === 0) return undefined;
     const misses = groupBy(missing, (position) => position);

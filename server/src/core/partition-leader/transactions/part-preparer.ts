@@ -357,7 +357,10 @@ export class PartPreparer {
     return locked !== undefined;
   }
 
-  /** T11. A client with a slow clock always looks older, so a change without reads waits only for a limited time. */
+  /**
+   * T11: the reservation that this part must wait for, so that it does not starve an older transaction. A client with a
+   * slow clock always looks older, so a change without reads waits only for a limited time.
+   */
   #reservationAgainst(
     request: PartRequest,
     visitor: Visitor,

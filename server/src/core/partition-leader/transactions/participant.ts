@@ -278,7 +278,7 @@ export class Participant {
     this.#ask(intent);
   }
 
-  /** T5: intents never time out. Their homes are asked instead. */
+  /** T5: asks the homes about intents that last. An intent never times out, because it may have committed. */
   tick(): void {
     const { state, nowMs } = this.#context;
     for (const { message, heardAtMs } of this.#preparing.values())

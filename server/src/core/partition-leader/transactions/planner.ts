@@ -288,7 +288,7 @@ class Planner {
     return undefined;
   }
 
-  /** T4: an intent may be about to add a match. */
+  /** T4: a change without a match fails only if no intent could add one, because that intent may have committed. */
   #noMatch({ action, position }: PartChange, before: readonly PartChange[], plan: Plan): Obstacle {
     assert('template' in action, 'only a guarded change can lack a match');
     const { space } = this.#planning;

@@ -633,7 +633,10 @@ export class TransactionReads {
     return finder.awaitReceipt(query, call.arrivalMs, undefined, () => this.#plan(call));
   }
 
-  /** A3: after an outage, the delay of a match can be over although no entry has ended it yet. */
+  /**
+   * A3: whether the last search of a timed-out wait must first let overdue delays end. After an outage, the delay of a
+   * match can be over although no entry has ended it yet.
+   */
   #hasOverdueDelays({ transaction, arrivalMs }: PendingRead): boolean {
     const { state, ports, nowMs } = this.#context;
     const arrivedAtMs = ports.timestampMs() - (nowMs - arrivalMs);
@@ -651,7 +654,8 @@ export class TransactionReads {
     const { locks, reservations, parked } = this.#context;
     const taker = locks.takerOf(tuple);
     const isAhead = aheadOf(call.visitor);
-    // T10: otherwise two transactions could each have what the other one needs. A woken waiter keeps its turn while it runs.
+    // T10: a reservation that is not ahead gives way, or two transactions could each have what the other one needs. A
+    // woken waiter keeps its turn while it runs.
     const givesWay =
       reservations.has(taker) &&
       taker.age > 0 &&
@@ -801,7 +805,10 @@ export class TransactionReads {
     this.#context.answer(from, message.call, merge(answer, { read: openReads.idOf(read) }));
   }
 
-  /** T11. The tuples that a woken waiter takes move to this reservation, and return if the run fails. */
+  /**
+   * T11: makes newer calls wait if they would change the answer, so that they cannot starve this transaction. The
+   * tuples that a woken waiter takes move to this reservation, and return if the run fails.
+   */
   #reserve({ visitor, transaction }: PendingRead, read: OpenRead): Reservation {
     const { openReads, reservations, locks, nowMs } = this.#context;
     const { age, owner, waiter } = visitor;

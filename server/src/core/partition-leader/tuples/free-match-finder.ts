@@ -46,9 +46,9 @@ const nothing: Found = { tuples: [], isEnough: false, hidden: 0, isPending: fals
 export interface Taker {
   /** Whether it must pass over the tuples of a reservation that does not lock them. */
   readonly isAhead: IsAhead;
-  /** Q6: whether it must leave a strict tuple to a waiter. */
+  /** Q6: whether it must leave a tuple to a waiter, if the tuple's definition forbids overtaking. */
   readonly isBehind: (waiter: Waiter, tuple: TupleId) => boolean;
-  /** G4: for how many tuples it demands a share. Undefined: the `min` of the take. */
+  /** G4: for how many tuples it demands a share of a total limit. Undefined: the `min` of the take. */
   readonly wanted?: number;
   /** In a transaction: the stored tuples that it has taken, and how many more it needs. They hold no others back. */
   readonly gone?: readonly Row[];

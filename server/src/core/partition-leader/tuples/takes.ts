@@ -117,7 +117,7 @@ export class Takes implements Service<WaitingTake> {
   /** C1: a take begins, or registers again after it has declined or missed an offer. */
   take(from: RouterId, message: Take): void {
     const { call, operation, waitEnded, reservedBy } = message;
-    // T12: no other call comes between this and the search of the take.
+    // T12: ends the reservation for this take. No other call runs before the search, so none can get its tuples.
     if (reservedBy !== undefined)
       this.#context.openReads.closeAll(message.query.space, [reservedBy]);
     const earlier = storedOutcome(this.#context.state, operation);
@@ -446,8 +446,8 @@ export class Takes implements Service<WaitingTake> {
   }
 
   /**
-   * C6: delays PASS while a read has reserved a match, because that match may be the best one. Otherwise a concurrent count
-   * could make takes ignore priorities. Returns whether the take waits.
+   * C6: while a read has reserved a match, the router must keep waiting for an offer, because that match may be the
+   * best one. Otherwise a concurrent count could make takes ignore priorities. Returns whether the take waits.
    */
   #awaitsReservation(waiter: WaitingTake, hidden: TupleId | 0): boolean {
     const { state, reservations, parked } = this.#context;
@@ -553,7 +553,7 @@ export class Takes implements Service<WaitingTake> {
     waiter.offer = 0;
   }
 
-  /** C1: the accepted tuple was gone. */
+  /** C1: tells the router that the accepted tuple was gone, so that it can send the take again. */
   #miss(waiter: WaitingTake): void {
     const { offer } = waiter;
     if (waiter.isCancelled) this.#enter(waiter, 'gone');

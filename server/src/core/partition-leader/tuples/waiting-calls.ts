@@ -46,7 +46,7 @@ export class WaitingCall implements Waiting {
   readonly priority: number = 0;
   readonly sinceMs: number;
   readonly serial: number;
-  /** W2: whether the wait has ended. */
+  /** W2: whether the wait has ended. Only then can the answer be "nothing found". */
   isWaitEnded: boolean;
   /**
    * Number of new matches that must arrive before another search makes sense. Used if `min` is
@@ -95,9 +95,9 @@ export class WaitingTake extends WaitingCall implements Waiter {
   readonly hadNoWait: boolean;
   /** Whether it will search again when the queues of its space are built. */
   isDue = false;
-  /** C6: whether PASS was sent. */
+  /** C6: whether the router was told that it need not wait for an offer from this partition (PASS). */
   hasPassed = false;
-  /** W2: whether EMPTY was sent. */
+  /** W2: whether the router was told that nothing matches here after the end of the wait (EMPTY). */
   isTold = false;
   /** Whether the take must end without a tuple, unless one is already on its way. */
   isCancelled = false;

@@ -18,7 +18,7 @@ interface Batch {
   readonly waiters: Set<TransactionWaiter>;
   /** The woken ones that have not yet committed or waited again. */
   readonly running: Set<TransactionWaiter>;
-  /** Q5: the groups of those that were late. */
+  /** Q5: the groups of those that were late. Their workers may be gone, so other waiters are woken first. */
   readonly lateGroups: Set<number | undefined>;
   /** In monotonic ms. */
   dueMs: number;

@@ -60,7 +60,7 @@ export interface WaiterOptions extends Ranked {
   readonly need: Need | undefined;
   /** Whether other partitions can have some of the matches that it needs at once. */
   readonly isSpread: boolean;
-  /** Q5. Undefined for a call. */
+  /** Q5: the kind of worker that runs its job. If one job is late, its group is skipped. Undefined for a call. */
   readonly group: number | undefined;
   /** How long its transaction needs to get here after it was woken, in ms, as far as that is known. */
   readonly runMs: number;
@@ -108,7 +108,10 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   isGone = false;
   /** The first tuple that it was woken for. */
   wokenFor: TupleId | undefined = undefined;
-  /** Q7: how long it was first at a strict thing before its turn came, in ms. Undefined if that has not happened. */
+  /**
+   * Q7: how long it was first in a queue that forbids overtaking, in ms. This limits how long it can keep that turn.
+   * Undefined until its turn has come there.
+   */
   firstMs: number | undefined = undefined;
   /** Q7: set if this is a placeholder, which blocks others but is never served. When it expires, in monotonic ms. */
   keepsUntilMs: number | undefined = undefined;

@@ -165,7 +165,10 @@ export function canBeTaken(state: JobParts, row: Row): boolean {
   return Math.min(deadlineOf(state, row), tuples.rows.leaseEndMs(row)) > timestampMs;
 }
 
-/** Semantics 15.7: no worker matches both the record and its unfinished run, so not even `onDead` can end that. */
+/**
+ * Semantics 15.7: ends a job whose unfinished run does not match the claim that has found its record. No worker matches
+ * both, so not even `onDead` can end that run.
+ */
 export function refuseMisfit(state: JobParts, row: Row): void {
   const job = currentJob(state, row);
   if (job.ending !== undefined && canLeave(job)) admitsTake(state, [row], undefined);
@@ -614,7 +617,10 @@ export function reconsiderSleep(state: JobParts, row: Row, isDebounced: boolean)
   state.tuples.setState(row, 'ready', state.timestampMs);
 }
 
-/** Semantics 7.14. Skips a job that a prepared transaction has locked, so that job keeps its old order. */
+/**
+ * Semantics 7.14: moves waiting jobs to the places that a new definition gives them. Skips a job that a prepared
+ * transaction has locked, so that job keeps its old order.
+ */
 export function reorderWaits(state: JobParts, jobs: readonly TupleId[]): void {
   for (const job of jobs) {
     const row = state.tuples.rowOf(job);
@@ -706,7 +712,10 @@ export function isCancellable(job: Job): boolean {
   return job.ending === undefined || runsAgain(job);
 }
 
-/** Semantics 5.26. A dead job has no next take, so it leaves at once if it has nothing to undo. */
+/**
+ * Semantics 5.26: makes a job ending, so that a worker can undo its steps. A dead job has no next take, so it leaves at
+ * once if it has nothing to undo.
+ */
 export function cancelJob(state: JobParts, row: Row, reason: string): void {
   interruptJob(state, row, 'cancelled', reason);
   const job = state.jobs.of(row);

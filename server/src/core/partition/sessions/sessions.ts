@@ -314,7 +314,7 @@ export class Sessions {
     return held;
   }
 
-  /** Y3: stores that this partition may have only some tuples of a take. */
+  /** Y3: stores that this partition may have only some tuples of a take, so that it rejects a repetition. */
   divideTake(session: SessionId, sequence: Sequence | 0): void {
     const known = this.known(session);
     if (known === undefined || sequence <= known.dividedTake) return;

@@ -51,7 +51,7 @@ export function* divide<State extends SplitParts>(
   const { misses } = parent.files;
   child.appliedIndex = split.index;
   child.revisionOffset = split.counter - split.index;
-  // M8: receivers may remember the numbers of an earlier partition.
+  // M8: receivers may remember the message numbers of an earlier partition, and would skip lower ones.
   child.outbox.skipNumbers(split.counter);
   const start = { revision: child.revision, position: 0 };
   child.eventLog.loadPlaces(start, start);

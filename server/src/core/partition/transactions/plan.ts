@@ -236,7 +236,7 @@ export class Plan {
     return all.filter((old) => sharesKey(this.#state, this.#space, tuple, old));
   }
 
-  /** Semantics 11.4. */
+  /** Semantics 11.4: whether a tuple of an earlier run is still there and not dead. The new run is then skipped. */
   #isUnfinished(schedule: string): boolean {
     const { tuples, jobs, timestampMs } = this.#state;
     return [...jobs.scheduledBy(this.#space, schedule)].some(

@@ -265,7 +265,10 @@ export class Router {
     return this.#begin(owner.signed(named), hears, tag, bytes, owner);
   }
 
-  /** Semantics 10.17. Workers can use the reserve, because they free room. */
+  /**
+   * Semantics 10.17: rejects a wait if the memory of calls is full. Workers can use the reserve, because they free
+   * room.
+   */
   #noRoomToWait(request: Request): Failure | undefined {
     const isWork =
       request.kind === 'watch-claim' || (request.kind === 'take' && request.claim !== undefined);
@@ -742,7 +745,7 @@ export class Router {
     if (this.#calls.size === 0) this.#settled?.();
   }
 
-  /** A3: the leader asks again unless the step is stored. */
+  /** A3: runs the transaction that ends the wait of a job. The leader asks again unless the step is stored. */
   #finishStep(due: FromLeader & { readonly kind: 'step-due' }): void {
     const report = (answer: Answer): void => {
       const failed = failureOfStep(due, answer);
@@ -765,7 +768,7 @@ export class Router {
     this.#schedule();
   }
 
-  /** C2: the call has ended. Decline the offer, so that the partition releases the tuple. */
+  /** C2: the call has ended. Withdraw the take, so that the partition releases the offered tuple. */
   #withdraw(offer: FromLeader & { readonly kind: 'offer' }): void {
     const { call, operation, partition } = offer;
     this.#partitions.send(partition, this.id, { kind: 'withdraw', call, operation });

@@ -273,7 +273,7 @@ export class JobClaimer {
     const jobs = tuples.map((stored): ClaimedJob => {
       return { tuple: stored.id, revision: stored.revision, session, sequence, stored };
     });
-    // Semantics 10.4: the next take prefers jobs that make room.
+    // Semantics 10.4: results now wait for room, so return these jobs. The next take prefers jobs that make room.
     if (this.#host.needsRoom() && !roomNeededBy(source)) this.#host.release(jobs);
     else if (this.#context.options.claim.batch !== undefined) this.#collect(jobs);
     else {

@@ -111,7 +111,7 @@ export class Settlements {
     this.#add({ report, job });
   }
 
-  /** Q5: a wait names the kind of its worker. */
+  /** Q5: a wait names the kind of its worker, so that a leader can skip the jobs of workers that are gone or busy. */
   #signed(report: Report): Report {
     const { outcome } = report.item;
     if (outcome.kind !== 'wait') return report;

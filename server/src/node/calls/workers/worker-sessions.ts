@@ -102,7 +102,7 @@ export class WorkerSessions {
     this.renew();
   }
 
-  /** X1: call it when the worker has shown that it is alive. */
+  /** X1: call it only when the worker has shown that it is alive, so that the claims of a dead worker end. */
   renew(): void {
     for (const session of this.#sessions.values()) this.#due.add(session);
     this.flush();

@@ -194,7 +194,10 @@ export class PartitionGroup extends Group<Command, Outcome> {
     return revision < (family.merges.at(-1)?.revision ?? 0) ? 0 : revision;
   }
 
-  /** Y1: until then, the log must keep the entry of a split, so that each replica can still create the child. */
+  /**
+   * Y1: until the map has published a split, the log must keep its entry, so that each replica can still create the
+   * child.
+   */
   override get canSnapshot(): boolean {
     const isPublished = this.#state.family.layout <= this.#hooks.map.lineage.layout;
     // A snapshot does not say that the next entries are skipped.

@@ -1,6 +1,6 @@
 /**
  * Recovers a node's state from its files: loads the snapshots and applies all later entries that
- * are certainly committed (L1). Raft decides about the rest of the log.
+ * are certainly committed. Raft decides about the rest of the log.
  */
 
 import { hash64 } from '@tuplet/proto';

@@ -114,7 +114,7 @@ function place(
           .map((read) => ({ partition: read.partition, action: { kind: 'take', read } }))
       );
     default: {
-      // Y5: each partition that can have the claim gets the change.
+      // Y7: each partition that can have the claim gets the change.
       const holders = space.holdersOfClaim(change.claim, field);
       if (isFailure(holders)) return holders;
       const action = {

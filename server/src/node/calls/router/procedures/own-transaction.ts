@@ -45,7 +45,7 @@ export class OwnTransaction {
     return this.#ports.nowMs();
   }
 
-  /** T11: from now on, its reads are reservations. */
+  /** T11: from now on, its reads get reservations, so that newer writers cannot starve it. */
   conflict(): void {
     this.#conflicts += 1;
   }

@@ -21,7 +21,7 @@ import { queryAfter, type Taking, takenAnswer, waitBegin } from './direct-take.t
 const empty = 1;
 /** C1: its offer was declined, so the take must register there again. */
 const declined = 2;
-/** C6: it has neither made an offer nor passed. */
+/** C6: it has neither made an offer nor said that it has none, so a better offer can still come. */
 const unanswered = 4;
 
 /** How long the router waits for better offers, in ms. Half the shortest time after which an offer lapses (W3). */
@@ -53,7 +53,7 @@ export class OfferedTake implements Call {
   /** C6: the best offer so far, while other partitions may have better ones. */
   #best: Offer | undefined;
   #cancelTimer: Cancel | undefined;
-  /** C3: the only acceptance in flight. */
+  /** C3: the only acceptance in flight. With a second one, two partitions could hand tuples over. */
   #acceptance: Offer | undefined;
   /** X4: whether all partitions give the take their oldest matches. */
   #isByAge = true;
@@ -114,8 +114,8 @@ export class OfferedTake implements Call {
   }
 
   /**
-   * C3: the take cannot be rerouted while an acceptance is in flight. After a MISS, it is resent to the partition that
-   * moved.
+   * C3: the take cannot be rerouted while an acceptance is in flight, because that may already have got a tuple. If it
+   * gets none, the take is resent to the partition that moved.
    */
   moved(partition: PartitionId): boolean {
     if (this.#acceptance === undefined) return false;
@@ -123,7 +123,7 @@ export class OfferedTake implements Call {
     return true;
   }
 
-  /** C1, C3: the partition has a new leader, or its link is restored. */
+  /** C1, C3: resends the take or its acceptance, because a new leader or a broken link may have lost it. */
   newEpoch(partition: PartitionId, epoch: Term): void {
     const at = this.#partitions.indexOf(partition);
     if (at < 0 || epoch <= (this.#epochs[at] ?? 0)) return;
@@ -156,7 +156,7 @@ export class OfferedTake implements Call {
         this.#ports.send(partition, { kind: 'end-wait', call, operation, cancelled: false });
   }
 
-  /** C5: the client cancels the take. */
+  /** C5: the client cancels the take. An acceptance in flight finishes first, because it may get a tuple. */
   cancel(): void {
     this.#isCancelled = true;
     this.#conclude();
@@ -261,7 +261,10 @@ export class OfferedTake implements Call {
     return this.#partitions.filter((_, at) => (at === winner ? isFilled : this.#is(at, declined)));
   }
 
-  /** C1, C3: handles MISS. It counts only for the offer that is being accepted. */
+  /**
+   * C1, C3: the accepted tuple was gone, so the take asks this partition and the declined ones again. The answer counts
+   * only for the offer that is being accepted.
+   */
   #miss(
     at: number,
     { partition, offerEpoch, offer }: FromLeader & { readonly kind: 'miss' },

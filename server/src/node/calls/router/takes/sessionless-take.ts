@@ -151,7 +151,7 @@ export class SessionlessTake implements Call {
       return;
     }
     const listened = !this.#cancelled && !this.#abandoned;
-    // K3: a client without a session cannot do this itself.
+    // K3: return the tuples that the take may have got, and take again. A client without a session cannot do that.
     if (answer === handedInPart && listened) {
       operation.giveBack(() => this.#startAgain());
       return;

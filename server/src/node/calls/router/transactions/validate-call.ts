@@ -15,8 +15,8 @@ const lastRun: Failure = {
 };
 
 /**
- * The commit of a transaction without changes, or its wait (protocol T7, Q). Each read was valid from its answer until
- * now, so all of them were valid when the call began.
+ * The commit of a transaction without changes, or its wait (protocol T7, Q1 to Q9). Each read was valid from its answer
+ * until now, so all of them were valid when the call began.
  */
 export class ValidateCall extends SearchCall {
   query: Omit<Validate, 'kind' | 'call'>;
