@@ -42,7 +42,7 @@ export { type Hash64, hash32, hash64, hashInto } from './hash.ts';
 export { identityOfValue, keyOf, keyOfStored, writeFieldKey, writeKey } from './key.ts';
 export { type HashRange, hashEnd, KeyHasher, prefixWidths } from './key-hash.ts';
 export {
-  homeRanks,
+  commitHomeRanks,
   idBase,
   Layout,
   partitionOfId,

@@ -124,7 +124,7 @@ function sorted(partitions: readonly number[]): readonly number[] {
  * without an intent, so the changes that are most likely to hit contended records rank highest. Only the home
  * can offset its growth against what other parts remove, so writes rank above deletes.
  */
-export const homeRanks = {
+export const commitHomeRanks = {
   increment: 4,
   update: 4,
   put: 3,

@@ -1,7 +1,7 @@
 import {
+  commitHomeRanks,
   compileTemplate,
   FieldOffsets,
-  homeRanks,
   isProblem,
   type Layout,
   partitionOfId,
@@ -95,7 +95,7 @@ function ofClaim(claim: ClaimTokenInit | null | undefined): number {
 
 function homeChange(changes: readonly ChangeInit[]): ChangeInit | undefined {
   const rankOf = (change: ChangeInit | undefined): number =>
-    change?.kind ? homeRanks[change.kind.kind] : 0;
+    change?.kind ? commitHomeRanks[change.kind.kind] : 0;
   let home: ChangeInit | undefined;
   for (const change of changes) if (rankOf(change) > rankOf(home)) home = change;
   return home;

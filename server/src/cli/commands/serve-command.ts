@@ -215,7 +215,7 @@ function addLogOptions(serving: Command): Command {
  * Prints the effective options. Fails like a start if their files are invalid. Throws UsageError.
  */
 async function check(options: ServeOptions, configuration: Configuration): Promise<void> {
-  const { cluster, clients, listens } = partsOf(options);
+  const { cluster, clients, listens } = checkServeOptions(options);
   const { listen, advertise, restore } = options;
   const dataDir = resolve(options.data);
   const [{ checkFiles }, { openBackup }] = await loadNode();
@@ -237,7 +237,7 @@ function failed(error: unknown, place: StartPlace): void {
   process.exitCode = code;
 }
 
-interface Parts {
+interface CheckedOptions {
   readonly cluster: ClusterOptions | undefined;
   /** Undefined if the server has one process. */
   readonly plan: ProcessPlan | undefined;
@@ -248,7 +248,7 @@ interface Parts {
 }
 
 /** Checks the combination of options. Throws UsageError. */
-function partsOf(options: ServeOptions): Parts {
+function checkServeOptions(options: ServeOptions): CheckedOptions {
   if (options.restore !== undefined && options.join !== undefined)
     throw new UsageError(
       '--restore only applies to a new cluster: leave it out with --join, the other nodes send the data',
@@ -292,8 +292,8 @@ async function serve(
   configuration: Configuration,
   environment: ServeEnvironment | undefined,
 ): Promise<void> {
-  const parts = partsOf(options);
-  const { cluster, plan } = parts;
+  const checked = checkServeOptions(options);
+  const { cluster, plan } = checked;
   // Log to standard error. Standard output contains only the line `serving at …`, which scripts
   // read.
   const recent = new RecentLog();
@@ -313,10 +313,10 @@ async function serve(
   const server = { options, configuration, logger, onServing };
   try {
     await (plan === undefined
-      ? runOne(server, { ...parts, recent, environment })
+      ? runOne(server, { ...checked, recent, environment })
       : runMany(server, plan));
   } catch (error) {
-    failed(error, { dataDir: resolve(options.data), listens: parts.listens });
+    failed(error, { dataDir: resolve(options.data), listens: checked.listens });
   }
 }
 
@@ -333,10 +333,13 @@ interface Server {
 /** Starts the server's only node in this process. */
 async function runOne(
   server: Server,
-  parts: Parts & { readonly recent: RecentLog; readonly environment: ServeEnvironment | undefined },
+  checked: CheckedOptions & {
+    readonly recent: RecentLog;
+    readonly environment: ServeEnvironment | undefined;
+  },
 ): Promise<void> {
   const { options, configuration, logger } = server;
-  const { cluster, clients, reloads, recent, environment } = parts;
+  const { cluster, clients, reloads, recent, environment } = checked;
   let node: RunningNode | undefined;
   let { slow } = options;
   // Install the handlers before the node starts. As process 1 of a container, Node.js would ignore
@@ -428,7 +431,7 @@ async function reload(
 ): Promise<ServeOptions | undefined> {
   logger.info({ signal }, 'reloading certificates and configuration');
   try {
-    const found = await configuration.read((options) => partsOf(options as ServeOptions));
+    const found = await configuration.read((options) => checkServeOptions(options as ServeOptions));
     const options = found.options as ServeOptions;
     logger.level = options.logLevel;
     for (const name of found.changed.filter((each) => each !== 'log-level' && each !== 'slow'))

@@ -61,20 +61,20 @@ export function nextMove(
   blockers: MoveBlockers = noBlockers,
   loads: Loads | 'unknown' = new Map(),
 ): BeginMoveCommand | BeginPairCommand | undefined {
-  const plan = new Plan(map, reachable, blockers, loads === 'unknown' ? new Map() : loads);
+  const plan = new MovePlanner(map, reachable, blockers, loads === 'unknown' ? new Map() : loads);
   return (
     plan.retarget() ??
     plan.keep() ??
     plan.fromNodes('gone') ??
     plan.count() ??
     plan.fromNodes('draining') ??
-    plan.spread() ??
+    plan.separate() ??
     (loads === 'unknown' ? undefined : plan.balance())
   );
 }
 
 /** Plans moves for one state of the map. */
-class Plan {
+class MovePlanner {
   readonly #map: PlannedMap;
   readonly #reachable: ReadonlySet<NodeId>;
   readonly #blockers: MoveBlockers;
@@ -177,7 +177,7 @@ class Plan {
     });
   }
 
-  #grow(placement: GroupPlacement, lacking: number): ReturnType<Plan['count']> {
+  #grow(placement: GroupPlacement, lacking: number): ReturnType<MovePlanner['count']> {
     const { group } = placement;
     const add = this.#target(placement, undefined)?.id;
     if (add === undefined) return undefined;
@@ -190,7 +190,7 @@ class Plan {
   }
 
   /** If several replicas of a group share a machine or a zone, moves one to where there are fewer. */
-  spread(): BeginMoveCommand | undefined {
+  separate(): BeginMoveCommand | undefined {
     return this.#first((placement) => {
       const crowdOf = (place: ReplicaPlace): number => this.#crowd(placement, place);
       const crowded = stayingOf(placement).reduce((one, other) =>

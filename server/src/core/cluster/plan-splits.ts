@@ -65,8 +65,8 @@ export function splitCandidates(
     total.bytes += bytes;
   }
   // Otherwise each node applies every change, and a split only spreads the work of leaders.
-  const canSpread = members.length > Math.min(map.replicaCount, countMachines(members));
-  const evenBytes = canSpread
+  const canDivideData = members.length > Math.min(map.replicaCount, countMachines(members));
+  const evenBytes = canDivideData
     ? Math.max(balancedBytesMin, (coarseness * total.bytes) / members.length)
     : bytesMax;
   const loadBlocker =
@@ -94,7 +94,7 @@ export function splitCandidates(
         only: undefined,
         byLoad: true,
         percent: movingPercent(shares),
-        keepsTagsWhole: !canSpread,
+        keepsTagsWhole: !canDivideData,
         isUseful,
         isUrgent,
         blocker: blocker ?? loadBlocker,

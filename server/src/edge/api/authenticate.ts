@@ -74,7 +74,7 @@ export function permittedRequestOf(
   const { user } = caller.permissions;
   if (caller.canChangeTuples(request.space))
     return request.kind === 'flush' || request.transaction.flushed !== undefined
-      ? { ...request, transaction: { ...request.transaction, user } }
+      ? { ...request, transaction: { ...request.transaction, flushUser: user } }
       : request;
   // T10, T11: a user who can only read must not abort writers, or keep them waiting.
   const transaction = {
@@ -82,7 +82,7 @@ export function permittedRequestOf(
     age: undefined,
     conflicts: 0,
     place: undefined,
-    user,
+    flushUser: user,
     readOnlyUser: user,
   };
   return request.kind === 'read'

@@ -376,7 +376,8 @@ export class Monitor {
       memoryShare: isKnown ? Math.min(...this.#memoryShares) : 0,
       ...this.#delays.poll(lateMs, this.syncs, utilization),
       cutLinks,
-      helpfulNodes: this.nodesWith('CANNOT_SPLIT').size > 0 ? 0 : nodesToSpread(host.map.cluster),
+      helpfulNodes:
+        this.nodesWith('CANNOT_SPLIT').size > 0 ? 0 : nodesToDivideData(host.map.cluster),
       certificates: [...this.#certificates.values()].flat(),
     };
   }
@@ -417,7 +418,7 @@ export class Monitor {
 }
 
 /** Until there are more machines than replicas, each one has all data. */
-function nodesToSpread(cluster: ClusterMap): number {
+function nodesToDivideData(cluster: ClusterMap): number {
   const machines = countMachines(cluster.nodes().filter(({ state }) => state === 'member'));
   return Math.max(1, cluster.replicaCount + 1 - machines);
 }

@@ -62,7 +62,7 @@ export interface Recovery {
 /** Recovers a log. If it rejects with LogDamaged, it has changed nothing. */
 export async function recover(options: RecoveryOptions): Promise<Recovery> {
   const { disk } = options;
-  const walk = new Walk(options, await segmentNumbers(disk));
+  const walk = new FrameWalk(options, await segmentNumbers(disk));
   await walk.run();
   const groups = walk.replay.finish();
   const warnings = await trimTail(disk, walk.tornTail());
@@ -93,14 +93,14 @@ export async function readLog(
   options: RecoveryOptions,
 ): Promise<{ readonly replay: Replay; readonly damage: LogDamaged | undefined }> {
   const numbers = await segmentNumbers(options.disk);
-  const walk = new Walk(options, numbers);
+  const walk = new FrameWalk(options, numbers);
   try {
     await walk.run();
     return { replay: walk.replay, damage: undefined };
   } catch (error) {
     if (!(error instanceof LogDamaged)) throw error;
     // The first walk may have applied half of the damaged frame.
-    const before = new Walk(options, numbers, (error.place.sequence ?? 0) - 1);
+    const before = new FrameWalk(options, numbers, (error.place.sequence ?? 0) - 1);
     await before.run();
     return { replay: before.replay, damage: error };
   }
@@ -112,7 +112,7 @@ async function segmentNumbers(disk: Disk): Promise<readonly number[]> {
 }
 
 /** Reads the frames of all segments in order. Has one segment in memory at a time. */
-class Walk {
+class FrameWalk {
   readonly replay: Replay;
   readonly #options: RecoveryOptions;
   readonly #numbers: readonly number[];

@@ -27,7 +27,7 @@ export function isRecord({ kinds }: Sample, space: string, { fields, state }: Sh
   );
 }
 
-interface ChangesProps {
+interface ChangeButtonsProps {
   readonly space: string;
   readonly selection: Selection;
   /** Number of selected tuples. */
@@ -58,7 +58,7 @@ interface ChangesProps {
   readonly children?: ComponentChildren;
 }
 
-export function Changes(props: ChangesProps): JSX.Element {
+export function ChangeButtons(props: ChangeButtonsProps): JSX.Element {
   const { space, count, isMore, state, link, only, which, all, onDone, onSaid, children } = props;
   const selection =
     'search' in props.selection && !isMore ? { ...props.selection, max: count } : props.selection;
@@ -147,7 +147,7 @@ function Question({
   noun = 'job',
   onYes,
   onNo,
-}: ChangesProps & {
+}: ChangeButtonsProps & {
   readonly action: Action;
   readonly onYes: (action: Action, reason: string) => Promise<void>;
   readonly onNo: () => void;

@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { FailureGroup } from '../../jobs/failures.ts';
 import type { Sample } from '../api.ts';
-import { Changes } from './changes.tsx';
+import { ChangeButtons } from './changes.tsx';
 import { Loading, midnightMs, number, periodOf, Since, Skipped, Time, useCall } from './parts.tsx';
 import { go, linkTo } from './place.ts';
 
@@ -146,7 +146,7 @@ function Group({
       {onDone && (
         <td class="buttons">
           {offersToday && (
-            <Changes
+            <ChangeButtons
               {...shared}
               only="redrive"
               which="today's"
@@ -155,7 +155,7 @@ function Group({
               state={undefined}
             />
           )}
-          <Changes
+          <ChangeButtons
             {...shared}
             only="redrive"
             which={period === '' ? 'all' : undefined}
@@ -164,7 +164,7 @@ function Group({
             state={undefined}
           />
           {dead > 0 && (
-            <Changes
+            <ChangeButtons
               {...shared}
               only="end"
               selection={{ search: { ...search, state: 'dead' } }}

@@ -3,7 +3,7 @@ import type { ComponentChildren, JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { Cause } from '../../jobs/causes.ts';
 import type { Sample, ShownTuple } from '../api.ts';
-import { Changes, isRecord, selectionOf } from './changes.tsx';
+import { ChangeButtons, isRecord, selectionOf } from './changes.tsx';
 import { CopyCode } from './copy-code.tsx';
 import { EventTable, type Followed, useEvents } from './events.tsx';
 import { Moments } from './history.tsx';
@@ -88,7 +88,7 @@ export function TuplePage({
           )}
           <div class="bar">
             {!sample.isReadOnly && (
-              <Changes
+              <ChangeButtons
                 space={space}
                 selection={selectionOf([tuple])}
                 shown={[tuple]}

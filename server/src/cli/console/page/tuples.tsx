@@ -3,7 +3,7 @@ import type { TupleState } from '@tuplet/client';
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Counts, JobOrder, Listed, Order, Sample, Search, TupleVersion } from '../api.ts';
-import { Changes, isRecord, selectionOf } from './changes.tsx';
+import { ChangeButtons, isRecord, selectionOf } from './changes.tsx';
 import { CopyCode } from './copy-code.tsx';
 import {
   Loading,
@@ -288,7 +288,7 @@ function List(props: ListProps): JSX.Element {
         {isReadOnly ? (
           copy
         ) : (
-          <Changes
+          <ChangeButtons
             space={space}
             selection={chosen === 'all' ? { search } : selectionOf(picked)}
             shown={shown.filter(isChosen)}
@@ -323,7 +323,7 @@ function List(props: ListProps): JSX.Element {
                 )}
               </span>
             )}
-          </Changes>
+          </ChangeButtons>
         )}
       </div>
       {found.length === 0 && isChanged && (

@@ -12,6 +12,6 @@ const retryMsMax = 300_000;
  */
 export function retryBackoffMs(tuple: TupleId, errors: number): number {
   const pauseMs = Math.min(retryMsMin * 2 ** errors, retryMsMax);
-  const spread = (Math.imul((tuple + errors) | 0, 0x9e_37_79_b1) >>> 0) / 2 ** 32;
-  return Math.round(pauseMs * (0.75 + spread / 2));
+  const jitter = (Math.imul((tuple + errors) | 0, 0x9e_37_79_b1) >>> 0) / 2 ** 32;
+  return Math.round(pauseMs * (0.75 + jitter / 2));
 }

@@ -6,7 +6,7 @@ import type { TupleIndex } from '../../partition/store/tuple-index.ts';
 import { rowBytes } from './comparison-costs.ts';
 import { type Equality, fixedTag, hashesFor } from './conditions.ts';
 import type { Indexes } from './indexes.ts';
-import { type IndexShape, type Scope, updateBytes } from './live-index.ts';
+import { type IndexScope, type IndexShape, updateBytes } from './live-index.ts';
 import { type IndexAccount, serves } from './space-indexes.ts';
 
 /** After this much work (see `ComparisonMeter`), the best index so far is good enough. */
@@ -18,12 +18,12 @@ const countedRowsPerByte = 64;
 export class IndexChoice {
   readonly #indexes: Indexes;
   readonly #space: SpaceId;
-  readonly #scope: Scope;
+  readonly #scope: IndexScope;
   /** The accounts that have counted this search. Undefined if its first slice has done that. */
   readonly #counted: IndexAccount[] | undefined;
   readonly #missing: IndexShape[] = [];
 
-  constructor(indexes: Indexes, space: SpaceId, scope: Scope, isResumed: boolean) {
+  constructor(indexes: Indexes, space: SpaceId, scope: IndexScope, isResumed: boolean) {
     this.#indexes = indexes;
     this.#space = space;
     this.#scope = scope;

@@ -13,7 +13,7 @@ import { rowBytes, skippedRowBytes } from './comparison-costs.ts';
 export const updateBytes: number = 6 * rowBytes;
 
 /** Which tuples of a space an index has: the ready ones, or all. */
-export class Scope {
+export class IndexScope {
   readonly tuples: TupleStore;
   readonly #isReadyOnly: boolean;
 
@@ -49,7 +49,7 @@ export class Scope {
 
 /** What identifies an index within its space. */
 export interface IndexShape {
-  readonly scope: Scope;
+  readonly scope: IndexScope;
   /** The tag of its tuples. Undefined: any. */
   readonly tag: CountedTag | undefined;
   /** The fields that a template must fix. */
@@ -62,7 +62,7 @@ export class LiveIndex {
   readonly index: TupleIndex;
   /** The work of keeping it up to date since a search last used it (see `ComparisonMeter`). */
   upkeepBytes = 0;
-  readonly #scope: Scope;
+  readonly #scope: IndexScope;
   readonly #tag: CountedTag | undefined;
   /** This row and all newer ones are missing. `noRow` if the index has reached the newest. */
   #next: Row;

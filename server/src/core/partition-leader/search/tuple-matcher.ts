@@ -21,7 +21,7 @@ import {
 } from './conditions.ts';
 import { IndexChoice } from './index-choice.ts';
 import type { Indexes } from './indexes.ts';
-import { Scope, updateBytes } from './live-index.ts';
+import { IndexScope, updateBytes } from './live-index.ts';
 import { type Chain, MergedChains } from './merged-chains.ts';
 import { type Candidates, listed, Walk } from './walk.ts';
 
@@ -56,12 +56,12 @@ export class TupleMatcher {
   readonly states: readonly TupleState[];
   readonly #indexes: Indexes;
   readonly #state: PartitionState;
-  readonly #scope: Scope;
+  readonly #scope: IndexScope;
 
   constructor(state: PartitionState, indexes: Indexes, finds: 'ready' | 'all') {
     this.#state = state;
     this.#indexes = indexes;
-    this.#scope = new Scope(state.tuples, finds);
+    this.#scope = new IndexScope(state.tuples, finds);
     this.states = finds === 'ready' ? ['ready'] : namesTupleState;
   }
 

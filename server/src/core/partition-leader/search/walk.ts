@@ -20,7 +20,7 @@ export interface Candidates {
 }
 
 /** The searches of a take that needs several turns. Asking for a walk starts its search. */
-export interface Known {
+export interface KnownMatches {
   /** Jobs in queues that match a template. A walk adds those that it compares. */
   readonly compared: SetMap<Template, Row>;
   /** Whether the take makes no more progress in the queues, and must search by age. */
@@ -29,7 +29,7 @@ export interface Known {
   readonly isExact: boolean;
   /** Walks over the matches that were found so far. */
   walk(template: Template): Walk;
-  /** The same for the matches that are in no queue. `others` is that of the template's `Plan`. */
+  /** The same for the matches that are in no queue. `others` is that of the template's `QueuePlan`. */
   walkOthers(template: Template, others: Template): Walk;
 }
 

@@ -43,7 +43,7 @@ export class KeptRuns {
   flush(from: RouterId, { call, space, transaction }: Flush): void {
     const { openReads } = this.#context;
     const flushed = transaction.flushed ?? openReads.idOf(this.#open(space, transaction));
-    const run = this.runOf(space, merge(transaction, { flushed }));
+    const run = this.planRun(space, merge(transaction, { flushed }));
     const rejection = run instanceof PlannedRun ? run.hasConflict && conflict : run;
     if (rejection && transaction.flushed === undefined) openReads.closeAll(space, [flushed]);
     this.#context.answer(
@@ -56,8 +56,8 @@ export class KeptRuns {
   }
 
   /** The run of a read, with all its changes. Without a flush, it serves only this read. */
-  runOf(space: SpaceId, transaction: Reading): PlannedRun | RequestRejection {
-    const { changes, earlier, flushed, user } = transaction;
+  planRun(space: SpaceId, transaction: Reading): PlannedRun | RequestRejection {
+    const { changes, earlier, flushed, flushUser } = transaction;
     if (flushed === undefined) {
       const run = new PlannedRun(this.#context, space, false);
       run.add(changes, earlier);
@@ -65,7 +65,7 @@ export class KeptRuns {
     }
     const read = this.#context.openReads.get(space, flushed);
     const kept = read && this.#all.get(read);
-    if (kept === undefined || kept.user !== user) return conflict;
+    if (kept === undefined || kept.user !== flushUser) return conflict;
     // Copy the changes, or they would keep the memory of whole batches of calls.
     const encoded = kept.run
       .newChanges(changes)
@@ -85,12 +85,12 @@ export class KeptRuns {
     return kept.run;
   }
 
-  #open(space: SpaceId, { user, readOnlyUser }: Reading): OpenRead {
+  #open(space: SpaceId, { flushUser, readOnlyUser }: Reading): OpenRead {
     const { openReads, charges } = this.#context;
     const read = openReads.open(space, noReadSet, readOnlyUser);
     const kept = {
       run: new PlannedRun(this.#context, space, true),
-      user,
+      user: flushUser,
       charged: [],
       bytes: 0,
     };

@@ -54,7 +54,7 @@ import type { SlicedSearch } from '../search/searches.ts';
 import { SortedRange } from '../search/sorted-range.ts';
 import type { RowFilter } from '../search/walk.ts';
 import { endingJobs } from '../tuples/ending-jobs.ts';
-import { type Found as Finding, FreeMatchFinder } from '../tuples/free-match-finder.ts';
+import { type FreeMatches, FreeMatchFinder } from '../tuples/free-match-finder.ts';
 import { rankOf } from '../tuples/rank.ts';
 import { type KeyedRow, knownCount, lookUp } from '../tuples/reads.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
@@ -110,7 +110,7 @@ type Seen = Row | Draft;
 interface Choice {
   readonly free: readonly TupleId[];
   /** If they are fewer than the take wants: whether there is another one, or why not. */
-  readonly more: Finding | undefined;
+  readonly more: FreeMatches | undefined;
 }
 
 export class TransactionReads {
@@ -153,7 +153,7 @@ export class TransactionReads {
       return;
     }
     this.#pending.set(callKey(from, message.call), call);
-    const run = takes && this.runs.runOf(space, transaction);
+    const run = takes && this.runs.planRun(space, transaction);
     if (run instanceof PlannedRun) this.#context.openReads.keepOnly(space, age, run.takes);
     if (transaction.takes && transaction.conflicts === 0) this.#plan(call);
     else this.#awaitTurn(call);
@@ -232,7 +232,7 @@ export class TransactionReads {
     if (call.isOver) return;
     const { space, transaction, message } = call;
     // A definition can change while the read waits, so get the run only now.
-    const run = this.runs.runOf(space, transaction);
+    const run = this.runs.planRun(space, transaction);
     if (!(run instanceof PlannedRun)) {
       this.#fail(call, run);
       return;
@@ -542,7 +542,7 @@ export class TransactionReads {
     const mustWait = lacking && willWait && (handsOver || !lacking.isHeldBack || free.length === 0);
     const shortage = mustWait ? this.#shortageOfTake(query, view, found) : undefined;
     const { waiter } = call.visitor;
-    if (waiter?.isSpread) waiter.seen = fingerprintOf(free);
+    if (waiter?.spansPartitions) waiter.seen = fingerprintOf(free);
     // The router must not put later tuples of other partitions in the place of those that do not fit.
     const isCut = tuples.length < (isShort ? found.length : max) || undefined;
     const ranks = query.order
@@ -616,7 +616,7 @@ export class TransactionReads {
   }
 
   /** Lets a take look again when a match may have become free. Returns false if none will. */
-  #awaitsMore(call: PendingRead, more: Finding, intents: readonly Intent[]): boolean {
+  #awaitsMore(call: PendingRead, more: FreeMatches, intents: readonly Intent[]): boolean {
     // T10: steady writers could starve the take, so wait for intents only once, unless a match is locked. The commit
     // checks later intents.
     const mustWait = intents.length > 0 && (!call.hasAwaitedIntents || more.hidden !== 0);

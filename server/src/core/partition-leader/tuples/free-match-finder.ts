@@ -10,7 +10,7 @@ import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { awaitClient } from '../context/park-call.ts';
 import { QueueWalk } from '../search/queues/queue-walk.ts';
-import { type Known, listed, type RowFilter, Walk } from '../search/walk.ts';
+import { type KnownMatches, listed, type RowFilter, Walk } from '../search/walk.ts';
 import { type Fit, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
 import type { IsAhead } from '../wait-queue/reservations.ts';
 import { earlierIntent } from './earlier-intents.ts';
@@ -24,7 +24,7 @@ const newestRowsMax = 4_096;
 const receiptMs = 1_000;
 
 /** The result of a search for a take. */
-export interface Found {
+export interface FreeMatches {
   /** Unlocked matches in their order: at most `max`, and as many as fit into an answer. */
   readonly tuples: readonly TupleId[];
   /** Whether there are at least `min` matches. */
@@ -40,7 +40,7 @@ export interface Found {
   readonly isFull?: boolean;
 }
 
-const nothing: Found = { tuples: [], isEnough: false, hidden: 0, isPending: false };
+const nothing: FreeMatches = { tuples: [], isEnough: false, hidden: 0, isPending: false };
 
 /** The take that a finder works for. */
 export interface Taker {
@@ -106,7 +106,7 @@ function isUnlocked(
 export class FreeMatchFinder {
   readonly #context: LeaderContext;
   readonly #taker: Taker;
-  #known: Known | undefined;
+  #known: KnownMatches | undefined;
 
   constructor(context: LeaderContext, taker: Taker = firstTaker) {
     this.#context = context;
@@ -114,7 +114,7 @@ export class FreeMatchFinder {
   }
 
   /** Returns a finder that uses the results of earlier turns. */
-  knowing(known: Known): FreeMatchFinder {
+  knowing(known: KnownMatches): FreeMatchFinder {
     const finder = new FreeMatchFinder(this.#context, this.#taker);
     finder.#known = known;
     return finder;
@@ -172,7 +172,7 @@ export class FreeMatchFinder {
    * Finds the next matches. If the template prefers its first alternatives, their matches come first, unless
    * the take has an order. Undefined if the search needs more than one turn. `filter` leaves out tuples altogether.
    */
-  free(query: Query, filter?: RowFilter): Found | undefined {
+  free(query: Query, filter?: RowFilter): FreeMatches | undefined {
     const found = this.#ranked(query, filter);
     const earlier = found && earlierIntent(this.#context, query, this.#taker.arrival ?? 0);
     if (found === undefined || earlier === undefined) return found;
@@ -185,7 +185,7 @@ export class FreeMatchFinder {
     return { tuples, isEnough: count >= query.min, hidden: 0, isPending: true };
   }
 
-  #ranked(query: Query, filter: RowFilter | undefined): Found | undefined {
+  #ranked(query: Query, filter: RowFilter | undefined): FreeMatches | undefined {
     // Most takes that wait for work find no ready tuple in the space.
     if (this.#context.state.tuples.counts(query.space).ready === 0) return nothing;
     const ranked = query.order === undefined ? query.template.ranked : undefined;
@@ -204,7 +204,7 @@ export class FreeMatchFinder {
     rank: number,
     filter: RowFilter | undefined,
     better: readonly TupleId[],
-  ): Found | undefined {
+  ): FreeMatches | undefined {
     const { queues } = this.#context;
     const template = query.template.ranked?.[rank] ?? query.template;
     const usesQueues = query.order === undefined && !this.#taker.isLastSearch;
@@ -223,7 +223,7 @@ export class FreeMatchFinder {
     filter?: RowFilter,
     better: readonly TupleId[] = [],
     matches?: Walk,
-  ): Found | undefined {
+  ): FreeMatches | undefined {
     const { queues, matcher } = this.#context;
     const plan = queues.plan(query.space, query.template);
     const isPending = plan?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
@@ -239,7 +239,7 @@ export class FreeMatchFinder {
     walk: Walk | QueueWalk,
     filter: RowFilter | undefined,
     better: readonly TupleId[],
-  ): Found | undefined {
+  ): FreeMatches | undefined {
     const { min, max } = query;
     const { state, ports, queues } = this.#context;
     const timestampMs = ports.timestampMs();

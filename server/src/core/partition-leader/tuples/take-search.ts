@@ -8,14 +8,14 @@ import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { Queue } from '../search/queues/queue.ts';
 import type { SlicedSearch } from '../search/searches.ts';
-import type { Known, RowFilter, Walk } from '../search/walk.ts';
+import type { KnownMatches, RowFilter, Walk } from '../search/walk.ts';
 import { TakeMatches } from './take-matches.ts';
 
 interface TakeSearchOptions<Choice> {
   /** Leaves out tuples. It must depend only on the tuple. */
   readonly filter: RowFilter;
   /** Returns undefined if it must still compare too much. */
-  choose(known: Known): Choice | undefined;
+  choose(known: KnownMatches): Choice | undefined;
 }
 
 /**
@@ -29,7 +29,7 @@ const stallsMax = 3;
  * turn, and by the same code as for any other take. Each attempt calls `choose`. If that lacks matches, this searches for
  * them, and tries again.
  */
-export class TakeSearch<Choice> implements SlicedSearch, Known {
+export class TakeSearch<Choice> implements SlicedSearch, KnownMatches {
   readonly space: SpaceId;
   readonly compared: SetMap<Template, Row> = new SetMap();
   /** Stays true, because a search that loses its place among the costly ones must restart. */

@@ -45,7 +45,7 @@ import type { Fit, Service, Waiter } from '../wait-queue/lane.ts';
 import { type IsAhead, noScope } from '../wait-queue/reservations.ts';
 import { earlierIntent } from './earlier-intents.ts';
 import { endingJobs, isMisfit } from './ending-jobs.ts';
-import { type Found, FreeMatchFinder, judgeForTake } from './free-match-finder.ts';
+import { type FreeMatches, FreeMatchFinder, judgeForTake } from './free-match-finder.ts';
 import { isByAge, rankOf } from './rank.ts';
 import { TakeSearch } from './take-search.ts';
 import {
@@ -419,7 +419,7 @@ export class Takes implements Service<WaitingTake> {
     }
   }
 
-  #serve(waiter: WaitingTake, found: Found): void {
+  #serve(waiter: WaitingTake, found: FreeMatches): void {
     const { query } = waiter;
     if (found.isEnough && found.tuples.length < query.min) {
       this.#end(waiter, minTooLarge(query.min, found.tuples.length));
@@ -441,7 +441,7 @@ export class Takes implements Service<WaitingTake> {
   }
 
   /** A worker whose results wait for room gets the newest matches. The oldest would only cause more results. */
-  #choose(query: Query, found: Found): readonly TupleId[] {
+  #choose(query: Query, found: FreeMatches): readonly TupleId[] {
     return (query.needsRoom && this.#finder.newest(query)) ?? found.tuples;
   }
 
@@ -573,7 +573,7 @@ export class Takes implements Service<WaitingTake> {
    * W2: reports "no match" once, and only after the wait has ended, because an earlier answer would miss later writes.
    * If a match is merely locked, waits for its release instead.
    */
-  #sayEmpty(waiter: WaitingTake, found: Found): void {
+  #sayEmpty(waiter: WaitingTake, found: FreeMatches): void {
     if (!waiter.isWaitEnded || waiter.isTold || found.isPending) return;
     const { state } = this.#context;
     // T4: a match may belong to a transaction that has already committed.

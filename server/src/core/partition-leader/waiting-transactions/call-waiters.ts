@@ -39,7 +39,7 @@ export class CallWaiters implements Waker {
   }
 
   enter(from: RouterId, message: Validate): void {
-    const { call, space, age, place, reads, isSpread = false, isProcedure } = message;
+    const { call, space, age, place, reads, spansPartitions = false, isProcedure } = message;
     const { charges } = this.#context;
     // Reads without room are polled instead.
     const noRoom = place && rejectionOfMemory(this.#context, space, 'waits');
@@ -57,7 +57,7 @@ export class CallWaiters implements Waker {
       sinceMs: place?.sinceMs ?? Math.floor(age / agesPerMs),
       serial: place === undefined ? age % agesPerMs : serial,
       need: place?.need,
-      isSpread,
+      spansPartitions,
       group: undefined,
       runMs: 0,
       waker: this,

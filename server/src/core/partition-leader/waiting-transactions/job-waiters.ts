@@ -98,7 +98,7 @@ export class JobWaiters implements Waker {
       sinceMs,
       serial,
       need,
-      isSpread: this.#isSpread(wait),
+      spansPartitions: this.#spansPartitions(wait),
       group,
       runMs,
       beganMs,
@@ -122,7 +122,7 @@ export class JobWaiters implements Waker {
     return rejectionOfFields(this.#context, { space, template: waiter.template }) !== undefined;
   }
 
-  #isSpread({ space: id, need }: WaitRequest): boolean {
+  #spansPartitions({ space: id, need }: WaitRequest): boolean {
     if (need === undefined || need.count === 1) return false;
     const { state, ports } = this.#context;
     const space = ports.map.spaceById(id);

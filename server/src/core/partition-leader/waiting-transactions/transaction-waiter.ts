@@ -59,7 +59,7 @@ export interface WaiterOptions extends Ranked {
   /** Undefined if it only waits for a change of its reads. */
   readonly need: Need | undefined;
   /** Whether other partitions can have some of the matches that it needs at once. */
-  readonly isSpread: boolean;
+  readonly spansPartitions: boolean;
   /** Q5: the kind of worker that runs its job. If one job is late, its group is skipped. Undefined for a call. */
   readonly group: number | undefined;
   /** How long its transaction needs to get here after it was woken, in ms, as far as that is known. */
@@ -83,7 +83,7 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   readonly sinceMs: number;
   readonly serial: number;
   readonly need: Need | undefined;
-  readonly isSpread: boolean;
+  readonly spansPartitions: boolean;
   readonly group: number | undefined;
   readonly runMs: number;
   readonly waker: Waker;
@@ -117,7 +117,7 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
   keepsUntilMs: number | undefined = undefined;
   /** Q7: the placeholders of its transaction in other queues. */
   kept: readonly TransactionWaiter[] | undefined = undefined;
-  /** If it is spread: `fingerprintOf` the tuples that its transaction last found here. */
+  /** If it spans partitions: `fingerprintOf` the tuples that its transaction last found here. */
   seen = 0;
   /** Stops to watch its reads. */
   unwatch: (() => void) | undefined = undefined;
@@ -131,7 +131,7 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
     this.sinceMs = options.sinceMs;
     this.serial = options.serial;
     this.need = options.need;
-    this.isSpread = options.isSpread;
+    this.spansPartitions = options.spansPartitions;
     this.group = options.group;
     this.runMs = options.runMs;
     this.waker = options.waker;
@@ -194,7 +194,7 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
     const query = {
       space: this.space,
       template: need.takes ? template : recordsOf(template, amount),
-      min: this.isSpread ? 1 : need.count,
+      min: this.spansPartitions ? 1 : need.count,
       max: need.count,
       claim: need.claim,
     };

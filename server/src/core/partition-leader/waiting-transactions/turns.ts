@@ -274,7 +274,7 @@ export function amountReserved({ waiter, scope }: Reservation): Amount | undefin
 }
 
 function laneKeyOf(waiter: TransactionWaiter): string | undefined {
-  const { space, need, priority, group, share, isSpread } = waiter;
+  const { space, need, priority, group, share, spansPartitions } = waiter;
   if (need === undefined || waiter.keepsUntilMs !== undefined) return undefined;
   const { field, delta, earlier = [] } = need.amount ?? {};
   const before = earlier
@@ -284,7 +284,7 @@ function laneKeyOf(waiter: TransactionWaiter): string | undefined {
   const wanted = [
     need.takes,
     need.count,
-    isSpread,
+    spansPartitions,
     field,
     amountOf(delta) < 0,
     before,

@@ -5,7 +5,7 @@ import { type Row, untakenStates } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-costs.ts';
 import type { SlicedSearch } from '../search/searches.ts';
-import { type Found, FreeMatchFinder } from '../tuples/free-match-finder.ts';
+import { type FreeMatches, FreeMatchFinder } from '../tuples/free-match-finder.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
 import type { TransactionWaiter } from './transaction-waiter.ts';
 
@@ -72,9 +72,10 @@ export class WaiterSearches {
     });
   }
 
-  #decide(waiter: TransactionWaiter, { tuples, isEnough }: Found): void {
-    // No leader can count the matches of a spread need. So the waiter runs again whenever it has new ones here.
-    const isNews = !waiter.isSpread || fingerprintOf(tuples) !== waiter.seen;
+  #decide(waiter: TransactionWaiter, { tuples, isEnough }: FreeMatches): void {
+    // No leader can count the matches of a need that spans partitions. So the waiter runs again whenever it has new
+    // ones here.
+    const isNews = !waiter.spansPartitions || fingerprintOf(tuples) !== waiter.seen;
     if (isEnough && isNews) this.#give(waiter, tuples);
     else if (waiter.lane !== undefined) waiter.lane.lacking = waiter.query.min - tuples.length;
   }

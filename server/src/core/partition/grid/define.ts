@@ -9,10 +9,10 @@ import type { SpaceId } from '../../../base/ids.ts';
 import type { DefineCommand, Definition } from '../../../schema/gen/log.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import type { ContentObserver } from '../store/tuple-store.ts';
-import { ByTag } from './by-tag.ts';
 import { areEqual, hasKeyOf } from './definition.ts';
 import type { GridParts } from './definitions.ts';
 import { isWidening, NamedFields } from './fields.ts';
+import { SpaceTagMap } from './space-tag-map.ts';
 import { UniqueKeys } from './unique-keys.ts';
 
 type DefinedState = Pick<GridParts, 'definitions'>;
@@ -48,7 +48,7 @@ export class Preparation implements ContentObserver {
   readonly keys: UniqueKeys | undefined;
   readonly #fields: NamedFields | undefined;
   readonly #state: GridParts;
-  readonly #tags = new ByTag<true>();
+  readonly #tags = new SpaceTagMap<true>();
   /** The tuples up to this id are checked. */
   #last = 0;
   /** Each conflict has one of its rows here. */

@@ -24,10 +24,10 @@ import type { JobCounter, JobParts } from '../jobs/job-parts.ts';
 import type { FieldMask } from '../store/field-mask.ts';
 import type { Row } from '../store/rows.ts';
 import type { ContentObserver } from '../store/tuple-store.ts';
-import { ByTag } from './by-tag.ts';
 import { definitionBytes, isPlain, keyHasher, needsQueue } from './definition.ts';
 import { NamedFields } from './fields.ts';
 import { allKeys, RecentTakes, withoutTake, withTake } from './recent-takes.ts';
+import { SpaceTagMap } from './space-tag-map.ts';
 import type { KeyParts } from './unique-keys.ts';
 import { UniqueKeys } from './unique-keys.ts';
 
@@ -66,7 +66,7 @@ export class Definitions implements ContentObserver, JobCounter {
   readonly #state: DefinitionParts;
   /** For each space, the oldest first. */
   readonly #spaces = new NumberMap<readonly Defined[]>();
-  readonly #byTag = new ByTag<Defined>();
+  readonly #byTag = new SpaceTagMap<Defined>();
   /** For each space, the definitions with a rate limit for each key. */
   readonly #rated = new NumberMap<readonly Defined[]>();
   readonly #strictSpaces = new Set<SpaceId>();

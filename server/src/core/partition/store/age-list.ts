@@ -97,7 +97,7 @@ export class AgeList {
     }
     const previous = rows.previous(next);
     if (this.#areOneRun(previous, next)) {
-      const { begin, end } = this.#runOf(next);
+      const { begin, end } = this.#findRunEnds(next);
       this.#link(begin, previous);
       this.#link(next, end);
     }
@@ -127,7 +127,7 @@ export class AgeList {
    */
   show(row: Row): void {
     const rows = this.#rows;
-    const { begin, end } = this.#runOf(row);
+    const { begin, end } = this.#findRunEnds(row);
     if (begin !== row) this.#link(begin, rows.previous(row));
     if (end !== row) this.#link(rows.next(row), end);
   }
@@ -215,7 +215,7 @@ export class AgeList {
    * Finds the first and last row of a run. Searches in both directions at once, so it costs at most
    * twice the distance to the nearer end.
    */
-  #runOf(row: Row): { begin: Row; end: Row } {
+  #findRunEnds(row: Row): { begin: Row; end: Row } {
     let back = row;
     let forth = row;
     for (;;) {

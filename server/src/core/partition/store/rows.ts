@@ -8,7 +8,7 @@ import type { Brand } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import type { LogIndex, Slot, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
-import type { Place } from './slabs.ts';
+import type { SlabPlace } from './slabs.ts';
 
 /** The row number of a tuple. It stays the same while the tuple exists. */
 export type Row = Brand<number, 'Row'>;
@@ -50,7 +50,7 @@ export class RowContent implements TupleColumns {
   dueMs: number = Number.POSITIVE_INFINITY;
   originalId = 0;
   keyHash = 0;
-  place: Place = 0;
+  place: SlabPlace = 0;
   size = 0;
   stubBytes = 0;
 }
@@ -280,7 +280,7 @@ export class TupleRows {
   }
 
   /** Location of the tuple's bytes in the slabs. */
-  place(row: Row): Place {
+  place(row: Row): SlabPlace {
     return this.#word(row, placeColumn);
   }
 
@@ -295,7 +295,7 @@ export class TupleRows {
   }
 
   /** The tuple has moved into a file, or with `stubBytes` 0 out of it. */
-  setStub(row: Row, place: Place, stubBytes: number): void {
+  setStub(row: Row, place: SlabPlace, stubBytes: number): void {
     assert(stubBytes < 2 ** (32 - stubShift), 'the size of a stub must fit into its column');
     const size = this.size(row);
     const { words } = this.#changing(row);
@@ -354,7 +354,7 @@ export class TupleRows {
   }
 
   /** Creates a row for a tuple with `size` bytes at `place`. */
-  add(content: TupleColumns, place: Place, size: number): Row {
+  add(content: TupleColumns, place: SlabPlace, size: number): Row {
     const { id, revision, writtenAtMs, leaseEndMs } = content;
     assert(writtenAtMs < wideMax, 'a timestamp must fit into its column');
     const row = this.#takeFree();
@@ -432,7 +432,7 @@ export class TupleRows {
     writeRevision(this.#changing(row), row, revision);
   }
 
-  setForm(row: Row, revision: LogIndex, place: Place, size: number): void {
+  setForm(row: Row, revision: LogIndex, place: SlabPlace, size: number): void {
     const page = this.#changing(row);
     const { words } = page;
     const word = wordOf(row);
@@ -445,7 +445,7 @@ export class TupleRows {
    * Sets the location of the tuple's bytes after compaction. Not allowed while a snapshot is
    * written.
    */
-  setPlace(row: Row, place: Place): void {
+  setPlace(row: Row, place: SlabPlace): void {
     this.#page(row).words[wordOf(row) + placeColumn] = place;
   }
 

@@ -24,7 +24,7 @@ const slabDeadBytesMin = 524_288;
 const slabSparesMax = 8;
 
 /** Location of a tuple's bytes: chunk × 2^14 + offset in units of four bytes. */
-export type Place = number;
+export type SlabPlace = number;
 
 const unitBytes = 4;
 const offsetBits = 14;
@@ -89,7 +89,7 @@ export class Slabs {
   }
 
   /** Stores a copy of `source` from `from` to `to`. Returns its location. */
-  add(source: Uint8Array, from = 0, to: number = source.length): Place {
+  add(source: Uint8Array, from = 0, to: number = source.length): SlabPlace {
     const size = roundUp(to - from);
     if (size > sharedBytesMax) return this.#addAlone(source.subarray(from, to), size);
     if (this.#offset + size > chunkBytes) this.#open();
@@ -105,7 +105,7 @@ export class Slabs {
    * Like `add`, but in other chunks. The stub of a tuple in a file must not keep a chunk from which the
    * large tuples around it will soon be moved.
    */
-  addApart(source: Uint8Array): Place {
+  addApart(source: Uint8Array): SlabPlace {
     this.#swapCurrent();
     const place = this.add(source);
     this.#swapCurrent();
@@ -122,30 +122,30 @@ export class Slabs {
   }
 
   /** Frees bytes. An empty chunk is used again when no snapshot needs it. */
-  remove(place: Place, bytes: number): void {
+  remove(place: SlabPlace, bytes: number): void {
     const chunk = place >>> offsetBits;
     this.#account(chunk, -roundUp(bytes));
     if (this.#live[chunk] === 0 && !this.#isOpen(chunk)) this.#retire(chunk);
   }
 
   /** The chunk at a location. With `startOf`, it can be read without creating a view. */
-  chunkOf(place: Place): Uint8Array {
+  chunkOf(place: SlabPlace): Uint8Array {
     return this.#chunk(place >>> offsetBits);
   }
 
   /** Offset of a location in its chunk, in bytes. */
-  startOf(place: Place): number {
+  startOf(place: SlabPlace): number {
     return (place & offsetMask) * unitBytes;
   }
 
   /** Returns a view of stored bytes. */
-  view(place: Place, size: number): Uint8Array {
+  view(place: SlabPlace, size: number): Uint8Array {
     const start = this.startOf(place);
     return this.chunkOf(place).subarray(start, start + size);
   }
 
   /** Returns a copy of stored bytes that can be kept. */
-  copy(place: Place, size: number): Uint8Array {
+  copy(place: SlabPlace, size: number): Uint8Array {
     const start = this.startOf(place);
     return this.chunkOf(place).slice(start, start + size);
   }
@@ -155,7 +155,7 @@ export class Slabs {
    * shares with others. V8 allocates arrays of more than 64 bytes outside its heap, which takes
    * 1.5 µs. A view of a shared chunk takes a seventh of that (measured, Node 20).
    */
-  shortCopy(place: Place, size: number): Uint8Array {
+  shortCopy(place: SlabPlace, size: number): Uint8Array {
     if (size > copyBytesMax) return this.copy(place, size);
     if (this.#copiedBytes + size > this.#copies.length) {
       this.#copies = new Uint8Array(copyChunkBytes);
@@ -168,7 +168,7 @@ export class Slabs {
   }
 
   /** Copies stored bytes to `at` in `target`. */
-  copyInto(place: Place, size: number, target: Uint8Array, at: number): void {
+  copyInto(place: SlabPlace, size: number, target: Uint8Array, at: number): void {
     const start = this.startOf(place);
     copyBytes(target, at, this.chunkOf(place), start, start + size);
   }
@@ -211,12 +211,12 @@ export class Slabs {
   }
 
   /** Number of the chunk at a location, as in `victims`. */
-  chunkNumberOf(place: Place): number {
+  chunkNumberOf(place: SlabPlace): number {
     return place >>> offsetBits;
   }
 
   /** Moves bytes to another chunk. Returns their new location. */
-  move(place: Place, size: number, isApart = false): Place {
+  move(place: SlabPlace, size: number, isApart = false): SlabPlace {
     const bytes = this.view(place, size);
     const to = isApart ? this.addApart(bytes) : this.add(bytes);
     this.remove(place, size);
@@ -256,7 +256,7 @@ export class Slabs {
     if (left >= 0 && this.#live[left] === 0) this.#retire(left);
   }
 
-  #addAlone(bytes: Uint8Array, size: number): Place {
+  #addAlone(bytes: Uint8Array, size: number): SlabPlace {
     const own = new Uint8Array(size);
     own.set(bytes);
     const chunk = this.#place(own);

@@ -8,7 +8,7 @@ import { groupMax } from '../../../base/limits.ts';
 import { allListed } from '../../../core/partition/notify-listing.ts';
 
 /** How far a stream has sent what it reads from a partition. */
-export interface Place {
+export interface CursorPlace {
   /** The position of the last event. */
   readonly revision: LogIndex;
   /** Index among the events of that revision, starting at 0. */
@@ -75,7 +75,7 @@ export interface CursorOrigin {
 
 interface Cursor extends CursorOrigin {
   /** What the client has received from each partition. */
-  readonly places: ReadonlyMap<PartitionId, Place>;
+  readonly places: ReadonlyMap<PartitionId, CursorPlace>;
 }
 
 /** Encodes a cursor: its fingerprint, then numbers. Needs about 10 bytes per partition. */
@@ -110,7 +110,7 @@ export function decodeCursor(bytes: Uint8Array): Cursor | undefined {
 function read(reader: Reader): Cursor | undefined {
   const fingerprint = reader.string();
   const start = reader.uint64() || undefined;
-  const places = new Map<PartitionId, Place>();
+  const places = new Map<PartitionId, CursorPlace>();
   for (let left = reader.uint32(); left > 0; left -= 1) {
     const partition = reader.uint32() as PartitionId;
     const revision = reader.uint64() as LogIndex;

@@ -19,7 +19,7 @@ import type {
 import { cursorInvalid, queryFingerprint } from '../router/context/cursors.ts';
 import type { SpaceRef } from '../router/context/request.ts';
 import type { SpaceDirectory } from '../router/context/routing.ts';
-import { decodeCursor, isLost, type Place, type Starts } from './cursor.ts';
+import { type CursorPlace, decodeCursor, isLost, type Starts } from './cursor.ts';
 import {
   catchingUp,
   cursorCompacted,
@@ -52,12 +52,12 @@ export interface NotifyRequest {
    */
   readonly seen: readonly {
     readonly partition: number;
-    readonly place: Omit<Place, 'layout' | 'sides'>;
+    readonly place: Omit<CursorPlace, 'layout' | 'sides'>;
   }[];
 }
 
 /** What the client has received from a partition. See `NotifyRequest.cursor`. */
-type After = Place | 'oldest' | 'all' | undefined;
+type After = CursorPlace | 'oldest' | 'all' | undefined;
 
 type StartPositions = ReadonlyMap<PartitionId, After>;
 
@@ -69,7 +69,7 @@ const cursorOfOtherCopy: Failure = {
 
 interface Start {
   readonly partition: PartitionId;
-  readonly place: Place;
+  readonly place: CursorPlace;
   /** The partition's newest event. */
   readonly last: EventPlace;
   readonly eventLog: EventReader;
@@ -259,7 +259,10 @@ function connected(lines: readonly (readonly PartitionId[])[]): PartitionId[] {
 }
 
 /** Moves the positions to the latest events that the client has received. */
-function withSeen(request: NotifyRequest, places: Map<PartitionId, Place>): Failure | undefined {
+function withSeen(
+  request: NotifyRequest,
+  places: Map<PartitionId, CursorPlace>,
+): Failure | undefined {
   for (const [position, { partition, place }] of request.seen.entries()) {
     const at = places.get(partition as PartitionId);
     if (at === undefined) {
@@ -347,7 +350,7 @@ function parentsFirst(starts: readonly Start[], splits: readonly Split[]): Start
 }
 
 /** A stream that has sent no tuple of a partition, or that sends only tuples, skips old events. */
-function needsEvents(place: Place, follows: boolean): boolean {
+function needsEvents(place: CursorPlace, follows: boolean): boolean {
   return follows && place.listed > 0 && !beginsAtMerge(place);
 }
 
@@ -358,9 +361,9 @@ function startOf(
     after,
     seen,
     layout,
-  }: { readonly after: After; readonly seen: Place | undefined; readonly layout: number },
+  }: { readonly after: After; readonly seen: CursorPlace | undefined; readonly layout: number },
   { cut, last }: EventsBounds,
-): Place | Failure {
+): CursorPlace | Failure {
   if (after === 'oldest') return { ...cut, listed: allListed, layout: 0 };
   if (typeof after !== 'object')
     return { ...last, listed: after === 'all' ? 0 : allListed, layout };

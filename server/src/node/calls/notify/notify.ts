@@ -29,7 +29,7 @@ import {
   type EventSources,
   positionMax,
 } from '../../network/event-sources/event-sources.ts';
-import { type CursorOrigin, encodeCursor, type Place } from './cursor.ts';
+import { type CursorOrigin, type CursorPlace, encodeCursor } from './cursor.ts';
 import { afterMerge, placeAtBirth, type Relatives } from './relatives.ts';
 
 /** How many events a notify stream checks in one step. This takes about 1 ms. */
@@ -54,8 +54,8 @@ const cursorEventsShare = 1 / 8;
 const cursorMsMax = 5_000;
 
 /**
- * `Place.listed` of a stream with `sync`. No tuple has such a high id, so its listing is empty, and ends when it has
- * read all events.
+ * `CursorPlace.listed` of a stream with `sync`. No tuple has such a high id, so its listing is empty, and ends
+ * when it has read all events.
  */
 export const catchingUp: number = allListed - 1;
 
@@ -70,7 +70,7 @@ export interface NotifyEvent {
   readonly partition: PartitionId;
   /** Whether this is the last event of its revision that the client gets. */
   readonly last: boolean;
-  /** See `Place`. Undefined after `synced`. */
+  /** See `CursorPlace`. Undefined after `synced`. */
   readonly listed: number | undefined;
 }
 
@@ -86,11 +86,11 @@ export interface NotifyMessage {
 export type Wanted = Pick<Listing, 'states' | 'failed' | 'follows'>;
 
 /** How far one partition was read. */
-interface Reading {
+interface PartitionReading {
   readonly partition: PartitionId;
   readonly eventLog: EventReader;
   /** What was read. */
-  place: Place;
+  place: CursorPlace;
   /**
    * A matching event that is not sent yet: it may be the last one of its revision, which the client
    * must know.
@@ -128,7 +128,7 @@ export class NotifyStream {
   readonly #kinds: ReadonlySet<NotifyKind>;
   readonly #present: Wanted;
   readonly #ends: Map<PartitionId, LogIndex>;
-  readonly #readings: Reading[];
+  readonly #readings: PartitionReading[];
   readonly #relatives: Relatives;
   readonly #woken: Set<PartitionId>;
   readonly #comparisons = new ComparisonMeter();
@@ -162,7 +162,7 @@ export class NotifyStream {
       readonly present: Wanted;
       /** The stream is not synced before it has read these partitions up to these revisions. */
       readonly ends: ReadonlyMap<PartitionId, LogIndex>;
-      readonly places: readonly Pick<Reading, 'partition' | 'place' | 'eventLog'>[];
+      readonly places: readonly Pick<PartitionReading, 'partition' | 'place' | 'eventLog'>[];
       /**
        * Partitions that may have new events. Event logs add to this set, and the stream removes
        * from it.
@@ -247,7 +247,7 @@ export class NotifyStream {
 
   /** Reads more events of a partition. Returns about how many bytes it added to the message. */
   #read(
-    reading: Reading,
+    reading: PartitionReading,
     room: { readonly events: number; readonly bytes: number },
     events: NotifyEvent[],
   ): number | 'compacted' | 'unavailable' {
@@ -293,7 +293,7 @@ export class NotifyStream {
   }
 
   /** Y10: the stream has read a partition up to a split. */
-  #addChild(parent: Reading, split: Split): 'compacted' | undefined {
+  #addChild(parent: PartitionReading, split: Split): 'compacted' | undefined {
     parent.place = { ...parent.place, layout: split.layout };
     // Otherwise a client could resume with later events of the parent, but without the child.
     this.#cursorWanted = true;
@@ -306,7 +306,7 @@ export class NotifyStream {
   }
 
   /** Y10: the stream has read a parent or its child up to their merge. The parent continues when both are there. */
-  #merge(reading: Reading, merge: Merge): 'compacted' | undefined {
+  #merge(reading: PartitionReading, merge: Merge): 'compacted' | undefined {
     const [parent, found] = [merge.split.parent, merge.split.child].map((each) =>
       this.#readingOf(each),
     );
@@ -338,29 +338,29 @@ export class NotifyStream {
     return undefined;
   }
 
-  #isPastEnd({ partition }: Reading, revision: LogIndex): boolean {
+  #isPastEnd({ partition }: PartitionReading, revision: LogIndex): boolean {
     return revision > (this.#ends.get(partition) ?? revision);
   }
 
-  #readingOf(partition: PartitionId): Reading | undefined {
+  #readingOf(partition: PartitionId): PartitionReading | undefined {
     return this.#readings.find((each) => each.partition === partition);
   }
 
-  #open(partition: PartitionId, place: Place): void {
+  #open(partition: PartitionId, place: CursorPlace): void {
     this.#readings.push(
       newReading({ partition, eventLog: this.#relatives.open(partition), place }),
     );
     this.#woken.add(partition);
   }
 
-  #remove(reading: Reading): void {
+  #remove(reading: PartitionReading): void {
     reading.eventLog.close();
     this.#readings.splice(this.#readings.indexOf(reading), 1);
     this.#cursorWanted = true;
   }
 
   /** Which present tuples come next. Undefined: only events. A stream without events still follows merges. */
-  #listingOf({ partition, place }: Reading): Listing | undefined {
+  #listingOf({ partition, place }: PartitionReading): Listing | undefined {
     if (place.listed === allListed && this.#present.follows) return undefined;
     return {
       ...this.#present,
@@ -372,7 +372,12 @@ export class NotifyStream {
   }
 
   /** Adds a present tuple to the message. Returns its size in bytes. */
-  #list(reading: Reading, slice: TupleSlice, tuple: StoredTuple, events: NotifyEvent[]): number {
+  #list(
+    reading: PartitionReading,
+    slice: TupleSlice,
+    tuple: StoredTuple,
+    events: NotifyEvent[],
+  ): number {
     const { partition } = reading;
     const isSent = this.#relatives.isListed(reading.place, tuple);
     reading.place = placeIn(reading, slice, tuple.id);
@@ -389,7 +394,7 @@ export class NotifyStream {
    * Whether a cursor must come before the next revision. There must be a cursor after at most 1,000
    * events, and never inside a revision.
    */
-  #cursorComesBefore(reading: Reading, revisionEvents: number, events: number): boolean {
+  #cursorComesBefore(reading: PartitionReading, revisionEvents: number, events: number): boolean {
     if (!isAtBoundary(reading)) return false;
     const since = this.#sinceCursor + events;
     if (since === 0 || since + revisionEvents <= cursorEventsMax) return false;
@@ -398,7 +403,12 @@ export class NotifyStream {
   }
 
   /** Processes one event. Returns the number of bytes that it added to the message. */
-  #pass(reading: Reading, label: EventLabel, record: Uint8Array, events: NotifyEvent[]): number {
+  #pass(
+    reading: PartitionReading,
+    label: EventLabel,
+    record: Uint8Array,
+    events: NotifyEvent[],
+  ): number {
     const { partition } = reading;
     let bytes = 0;
     this.#checks += label.space === this.#space ? 1 : otherSpaceChecks;
@@ -427,7 +437,7 @@ export class NotifyStream {
   }
 
   /** Adds the held event, if any, as the last one of its revision. Returns its size in bytes. */
-  #endRevision(reading: Reading, events: NotifyEvent[]): number {
+  #endRevision(reading: PartitionReading, events: NotifyEvent[]): number {
     const { partition, held } = reading;
     reading.held = undefined;
     reading.heldIsLast = false;
@@ -437,7 +447,7 @@ export class NotifyStream {
     return bytesOf(held);
   }
 
-  #listed({ place }: Reading): number | undefined {
+  #listed({ place }: PartitionReading): number | undefined {
     return this.#isListing ? place.listed : undefined;
   }
 
@@ -480,22 +490,28 @@ export class NotifyStream {
   }
 }
 
-function newReading(start: Pick<Reading, 'partition' | 'place' | 'eventLog'>): Reading {
+function newReading(
+  start: Pick<PartitionReading, 'partition' | 'place' | 'eventLog'>,
+): PartitionReading {
   return { ...start, held: undefined, heldIsLast: false, atBoundary: true, hasEnded: false };
 }
 
-function isListed({ place }: Reading): boolean {
+function isListed({ place }: PartitionReading): boolean {
   return place.listed === allListed;
 }
 
 /** After a slice, the client knows these tuples as they were after the last entry before it. */
-function placeIn({ place }: Reading, { revision }: TupleSlice, listed: number): Place {
+function placeIn(
+  { place }: PartitionReading,
+  { revision }: TupleSlice,
+  listed: number,
+): CursorPlace {
   const sides = listed === allListed ? undefined : place.sides;
   return { revision, position: positionMax, listed, layout: place.layout, sides };
 }
 
 /** Whether the partition is between two revisions and no event is held. */
-function isAtBoundary({ atBoundary, held }: Reading): boolean {
+function isAtBoundary({ atBoundary, held }: PartitionReading): boolean {
   return atBoundary && held === undefined;
 }
 

@@ -7,7 +7,7 @@ import type { Cut, Merge, Split } from '../../../schema/gen/map.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { EventReader } from '../../network/event-sources/event-sources.ts';
 import type { RoutedSpace } from '../router/context/routing.ts';
-import { type Branch, type Place, type Side, sidesMax } from './cursor.ts';
+import { type Branch, type CursorPlace, type Side, sidesMax } from './cursor.ts';
 
 export class Relatives {
   readonly open: (partition: PartitionId) => EventReader;
@@ -34,12 +34,12 @@ export class Relatives {
   }
 
   /** False if the map no longer has a merge that a cursor names. */
-  knowsSides({ sides = [] }: Place): boolean {
+  knowsSides({ sides = [] }: CursorPlace): boolean {
     return sides.every(({ path }) => path.every(({ layout }) => this.#cuts.has(layout)));
   }
 
   /** Whether the client has got a tuple as a present one, or would have if it had existed. */
-  isListed({ listed, sides }: Place, { id, bytes }: StoredTuple): boolean {
+  isListed({ listed, sides }: CursorPlace, { id, bytes }: StoredTuple): boolean {
     if (id <= listed) return true;
     if (sides === undefined) return false;
     const wasIn = ({ layout, isChild }: Branch): boolean => {
@@ -51,12 +51,19 @@ export class Relatives {
 }
 
 /** Where a stream begins in a child. */
-export function placeAtBirth({ child, counter, layout }: Split, { listed, sides }: Place): Place {
+export function placeAtBirth(
+  { child, counter, layout }: Split,
+  { listed, sides }: CursorPlace,
+): CursorPlace {
   return { revision: idIn(child, counter) as LogIndex, position: 0, listed, layout, sides };
 }
 
 /** Where a stream continues in a parent. Undefined if that would need too many sides. */
-export function afterMerge(merge: Merge, parent: Place, child: Place = parent): Place | undefined {
+export function afterMerge(
+  merge: Merge,
+  parent: CursorPlace,
+  child: CursorPlace = parent,
+): CursorPlace | undefined {
   const { layout } = merge;
   // A parent without listed tuples skips its events, but those after the merge can be about the child's tuples.
   const hasSkipped = parent.listed === 0 && child.listed > 0;
@@ -77,7 +84,11 @@ export function afterMerge(merge: Merge, parent: Place, child: Place = parent): 
 }
 
 /** What a place knows about its own tuples, in a form that also holds among those of the other partition. */
-function sidesAfter({ layout, split }: Merge, place: Place, isChild: boolean): readonly Side[] {
+function sidesAfter(
+  { layout, split }: Merge,
+  place: CursorPlace,
+  isChild: boolean,
+): readonly Side[] {
   const { listed, sides = [] } = place;
   return [...sides, { path: [], listed }].map((side) => {
     const isFromBeforeSplit = (side.path[0]?.layout ?? layout) < split.layout;

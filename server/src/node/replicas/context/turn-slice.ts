@@ -40,7 +40,7 @@ interface Timed {
 }
 
 /** The work that `inTurn` does for each group. */
-export interface Worker<G> {
+export interface GroupTask<G> {
   wants(group: G): boolean;
   /** Does one share of a group's work, or less if the slice ends. */
   work(group: G, slice: Slice): void;
@@ -54,7 +54,7 @@ export function inTurn<G extends Timed>(
   groups: readonly G[],
   first: number,
   slice: Slice,
-  { wants, work }: Worker<G>,
+  { wants, work }: GroupTask<G>,
 ): number {
   const { length } = groups;
   for (let again = true; again; ) {

@@ -8,7 +8,7 @@ import type { Storage } from '../../storage/storage.ts';
 import type { FullNode } from '../capacity/full-disk-or-memory.ts';
 import type { Quotas } from '../capacity/space-quotas.ts';
 import type { HostOptions } from '../context/host-options.ts';
-import { inTurn, Slice, type Worker } from '../context/turn-slice.ts';
+import { type GroupTask, inTurn, Slice } from '../context/turn-slice.ts';
 import type { AnyGroup, Groups } from '../raft-groups/groups.ts';
 import type { PartitionGroup } from '../raft-groups/partition-group.ts';
 import type { Payloads } from '../raft-groups/payloads.ts';
@@ -98,7 +98,7 @@ export interface TurnStats {
 }
 
 /** Applies committed entries. */
-const applier: Worker<AnyGroup> = {
+const applier: GroupTask<AnyGroup> = {
   wants: (group) => group.hasCommitted,
   work: (group, slice) => group.applyCommitted(slice, groupShareMax),
 };
@@ -125,7 +125,7 @@ export class TurnLoop {
   /** When each pending batch was given to the log, the oldest first. */
   readonly #writingSinceMs = new Fifo<number>();
   /** Passes messages to leaders. */
-  readonly #drainer: Worker<AnyGroup> = {
+  readonly #drainer: GroupTask<AnyGroup> = {
     wants: (group) => this.#mayDrain(group),
     work: (group, slice) => group.drain(slice, groupShareMax),
   };

@@ -26,7 +26,7 @@ function job(id: number, template: string, takes: boolean): TransactionWaiter {
   const options = {
     ...{ space, owner: id, job: { tuple: id as TupleId, revision: 1 as LogIndex } },
     ...{ priority: 0, sinceMs: id, serial: id, need: { template, count: 1, takes } },
-    ...{ isSpread: false, group: 0, runMs: 0, waker: {} as Waker },
+    ...{ spansPartitions: false, group: 0, runMs: 0, waker: {} as Waker },
   };
   return new TransactionWaiter(options, { meter: comparisons } as never, 0);
 }

@@ -4,9 +4,9 @@ import type { Template } from '@tuplet/proto';
 import type { Query } from '../../../../schema/gen/coordination.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import { rowBytes } from '../comparison-costs.ts';
-import { type Known, type RowFilter, Walk } from '../walk.ts';
+import { type KnownMatches, type RowFilter, Walk } from '../walk.ts';
 import type { Queue } from './queue.ts';
-import type { Plan, QueueContext, Queues } from './queues.ts';
+import type { QueueContext, QueuePlan, Queues } from './queues.ts';
 
 /** Passing over a job, and listing it again, costs as much as comparing this many bytes. */
 const skipBytes = 16 * rowBytes;
@@ -23,9 +23,9 @@ export class QueueWalk {
   readonly #context: WalkContext;
   readonly #query: Query;
   readonly #rank: number;
-  readonly #plan: Plan;
+  readonly #plan: QueuePlan;
   readonly #template: Template;
-  readonly #compared: Known['compared'] | undefined;
+  readonly #compared: KnownMatches['compared'] | undefined;
   /** Only compares. */
   readonly #matcher: Walk;
   /** The matches with other tags, and the next one of them. */
@@ -36,7 +36,13 @@ export class QueueWalk {
   #awaitsUnread = false;
 
   /** `rank` is the position of the only alternative to use, or -1. */
-  constructor(context: WalkContext, query: Query, rank: number, plan: Plan, known?: Known) {
+  constructor(
+    context: WalkContext,
+    query: Query,
+    rank: number,
+    plan: QueuePlan,
+    known?: KnownMatches,
+  ) {
     const template: Template = query.template.ranked?.[rank] ?? query.template;
     this.#context = context;
     this.#query = query;

@@ -8,9 +8,9 @@ import { assert } from '../../../../base/assert.ts';
 import { DeadlineHeap } from '../../../../base/deadline-heap.ts';
 import type { SpaceId, TimestampMs, TupleId } from '../../../../base/ids.ts';
 import type { StateLimits } from '../../../../base/limits.ts';
-import { ByTag } from '../../../partition/grid/by-tag.ts';
 import { holdsBack, isLimit } from '../../../partition/grid/definition.ts';
 import type { Defined } from '../../../partition/grid/definitions.ts';
+import { SpaceTagMap } from '../../../partition/grid/space-tag-map.ts';
 import type { ComparisonMeter } from '../../../partition/store/comparison-meter.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import type { RowObserver } from '../../../partition/store/tuple-store.ts';
@@ -42,7 +42,7 @@ const spareEntries = 4_096;
 const templateUnusedMs = 60_000;
 
 /** Where the matches of a template can be. */
-export interface Plan {
+export interface QueuePlan {
   readonly queues: readonly Queue[];
   /** Finds the matches that are in no queue. Undefined if there can be none. */
   readonly others: Template | undefined;
@@ -73,7 +73,7 @@ export class Queues implements RowObserver {
   readonly #host: QueueHost;
   readonly #columns = new JobColumns();
   readonly #definitions: QueuedDefinitions;
-  readonly #byTag = new ByTag<Queue>();
+  readonly #byTag = new SpaceTagMap<Queue>();
   readonly #spaces = new Map<SpaceId, readonly Queue[]>();
   /** For each space with unfinished queues, the oldest row that they have not read. */
   readonly #unread = new Map<SpaceId, Row>();
@@ -81,7 +81,7 @@ export class Queues implements RowObserver {
   readonly #uncounted = new Map<SpaceId, TupleId[]>();
   /** The indexes of templates that have not read all tuples. */
   readonly #builds = new Map<TemplateIndex, Queue>();
-  #plans = new WeakMap<Template, Plan & { readonly space: SpaceId }>();
+  #plans = new WeakMap<Template, QueuePlan & { readonly space: SpaceId }>();
   /** The last tuple that was removed. It is still in its row while other observers end their locks. */
   #removed: TupleId | undefined;
   readonly #supposed: Row[] = [];
@@ -168,7 +168,7 @@ export class Queues implements RowObserver {
   }
 
   /** Undefined if no match can be in a queue. */
-  plan(space: SpaceId, template: Template): Plan | undefined {
+  plan(space: SpaceId, template: Template): QueuePlan | undefined {
     if (!this.#byTag.hasSpace(space)) return undefined;
     let plan = this.#plans.get(template);
     if (plan?.space !== space) {

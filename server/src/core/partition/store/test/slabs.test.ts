@@ -1,9 +1,9 @@
 import test from 'ava';
-import { type Place, Slabs } from '../slabs.ts';
+import { type SlabPlace, Slabs } from '../slabs.ts';
 
 test('compaction empties the chunks that a split has thinned out, but none with a single tuple', (t) => {
   const slabs = new Slabs();
-  const alone: Place[] = [];
+  const alone: SlabPlace[] = [];
   for (let count = 0; count < 20; count += 1) alone.push(slabs.add(new Uint8Array(20_000)));
   // A chunk holds eight of them. A split removes about four, and sometimes only three.
   const places = Array.from({ length: 512 }, () => slabs.add(new Uint8Array(8_192)));

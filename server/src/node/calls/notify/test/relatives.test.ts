@@ -4,7 +4,7 @@ import { present } from '../../../../base/assert.ts';
 import type { Cut, Merge, Split } from '../../../../schema/gen/map.ts';
 import type { StoredTuple } from '../../../../schema/gen/results.ts';
 import type { RoutedSpace } from '../../router/context/routing.ts';
-import { decodeCursor, encodeCursor, type Place } from '../cursor.ts';
+import { type CursorPlace, decodeCursor, encodeCursor } from '../cursor.ts';
 import { afterMerge, placeAtBirth, Relatives } from '../relatives.ts';
 
 const slots = 16;
@@ -18,14 +18,14 @@ const space = {
 /** A partition with the slots from `split.cut.slot` to those of the next one. */
 interface Range {
   readonly split: Split;
-  place: Place;
+  place: CursorPlace;
 }
 
 test('a stream knows exactly which tuples it has listed, after any splits and merges [8.15]', (t) => {
   for (let seed = 1; seed <= 200; seed += 1) {
     const random = new Prng(seed);
     const relatives = new Relatives(space, undefined, () => t.fail());
-    const first = { revision: 0, position: 0, listed: 1, layout: 0 } as Place;
+    const first = { revision: 0, position: 0, listed: 1, layout: 0 } as CursorPlace;
     const ranges: Range[] = [{ split: { child: 1, cut: { slot: 0 } } as Split, place: first }];
     /** By slot: the last id that was listed. */
     const listed = new Array<number>(slots).fill(1);
@@ -68,7 +68,7 @@ test('a stream knows exactly which tuples it has listed, after any splits and me
 test('after a merge, a parent that has skipped its events reads them for the tuples of its child [8.12]', (t) => {
   const merge = { split: { layout: 1 }, layout: 2, revision: 500 } as Merge;
   const placeAt = (revision: number, listed: number) =>
-    ({ revision, position: 0, listed, layout: 1 }) as Place;
+    ({ revision, position: 0, listed, layout: 1 }) as CursorPlace;
   const continuesAt = (parentListed: number, childListed: number): number =>
     present(afterMerge(merge, placeAt(900, parentListed), placeAt(400, childListed)), 'a place')
       .revision;
@@ -77,8 +77,8 @@ test('after a merge, a parent that has skipped its events reads them for the tup
   t.is(continuesAt(0, 0), 900, 'no tuple needs events');
 });
 
-function throughCursor(place: Place | undefined): Place {
-  const places = new Map([[1, place]]) as unknown as ReadonlyMap<never, Place>;
+function throughCursor(place: CursorPlace | undefined): CursorPlace {
+  const places = new Map([[1, place]]) as unknown as ReadonlyMap<never, CursorPlace>;
   const [decoded] = decodeCursor(encodeCursor({ fingerprint: '', places }))?.places.values() ?? [];
   return present(decoded, 'a cursor must be decoded');
 }

@@ -129,7 +129,7 @@ export interface RequestedTransaction {
   /** The check of its last flush. `changes` and `reads` then have only what has come since. */
   readonly flushed?: Check | undefined;
   /** See Reading. */
-  readonly user?: string;
+  readonly flushUser?: string;
   /** Set once it has waited. */
   readonly place?: Place | undefined;
   /** Set if the router runs it itself: the call that it serves. */

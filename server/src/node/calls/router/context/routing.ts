@@ -71,7 +71,7 @@ export class RoutedSpace {
   readonly #layout: Layout;
   readonly #offsets: FieldOffsets = new FieldOffsets();
   /** Those of templates with several partitions. Finding them costs more than the rest of a take. */
-  readonly #spreadTargets = new WeakMap<Template, Target>();
+  readonly #multiPartitionTargets = new WeakMap<Template, Target>();
   /** Those of large templates, by the bytes in their request. Several steps of a call ask for them. */
   readonly #largeTargets = new WeakMap<Uint8Array, { target: Target; lasts: boolean }>();
 
@@ -140,11 +140,11 @@ export class RoutedSpace {
       lasts ? 'shared' : 'view',
     );
     if (isProblem(compiled)) return rejectedArgument(compiled, field);
-    const known = this.#spreadTargets.get(compiled);
+    const known = this.#multiPartitionTargets.get(compiled);
     if (known !== undefined) return known;
     const partitions = this.#layout.partitionsOfTemplate(compiled) ?? this.lineage.partitions;
     const target = { template: compiled, partitions } as Target;
-    if (lasts && partitions.length > 1) this.#spreadTargets.set(compiled, target);
+    if (lasts && partitions.length > 1) this.#multiPartitionTargets.set(compiled, target);
     return target;
   }
 

@@ -2,8 +2,8 @@
 
 import {
   canonicalValue,
+  commitHomeRanks,
   decodeValue,
-  homeRanks,
   isProblem,
   numberOf,
   type Template,
@@ -72,7 +72,7 @@ export function partsOf(
 }
 
 function rankOf({ kind }: Action): number {
-  return homeRanks[kind === 'claim' ? 'complete' : kind];
+  return commitHomeRanks[kind === 'claim' ? 'complete' : kind];
 }
 
 function place(

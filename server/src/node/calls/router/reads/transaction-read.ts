@@ -87,7 +87,7 @@ export class TransactionRead {
         place: transaction.place,
         willWait: scope.awaited !== undefined || undefined,
         changeCount: flushed && (flushed.changes ?? 0) + changes.length,
-        user: transaction.user,
+        flushUser: transaction.flushUser,
       },
       scope,
       flushed?.reads ?? [],

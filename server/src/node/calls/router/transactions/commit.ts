@@ -73,7 +73,8 @@ function validateCall(
     keepsReservations,
     readOnlyUser,
     place,
-    isSpread: (place && place.need.count > 1 && targets[0]?.partitions.length !== 1) || undefined,
+    spansPartitions:
+      (place && place.need.count > 1 && targets[0]?.partitions.length !== 1) || undefined,
   };
   return new ValidateCall(ports, number, asked, partitionsOf(targets));
 }

@@ -19,7 +19,7 @@ interface Tagged<Item> {
 
 const keys = new Writer(1_024);
 
-export class ByTag<Item> {
+export class SpaceTagMap<Item> {
   /** Sorted by the tag's key encoding. In a hash table, a client could choose tags that collide. */
   readonly #spaces = new NumberMap<readonly Tagged<Item>[]>();
 
