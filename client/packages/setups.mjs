@@ -142,9 +142,20 @@ export const slowSetups = {
     ...shop,
     'package.json': '{ "type": "module" }',
     'yarn.lock': '',
+    // Yarn replaces the handles of files by its own, which lack some methods.
+    'backup.mjs': `import { execFile } from 'node:child_process';
+      import { promisify } from 'node:util';
+      import { open } from 'tuplet';
+      const space = await open('./backed-up');
+      await space.write(['job', 1]);
+      for (const command of ['backup folder', 'export file', 'import file --after 0'])
+        await promisify(execFile)('tuplet', [...command.split(' '), '--server', './backed-up']);
+      if ((await space.count(['job', 1])) !== 2) throw new Error('the import has added no tuple');
+      await space.close();`,
     run: [
       `YARN_NPM_REGISTRY_SERVER=$(npm config get registry) ${npx('@yarnpkg/cli-dist', `yarn add ${archive}`)}`,
       twice(npx('@yarnpkg/cli-dist', 'yarn node main.mjs')),
+      npx('@yarnpkg/cli-dist', 'yarn node backup.mjs'),
     ],
   },
   Bun: {

@@ -1,4 +1,5 @@
 /** Reads an export once before its import, so that an incomplete file imports nothing. */
+
 import { randomUUID } from 'node:crypto';
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -6,6 +7,7 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { BackupError } from '../../base/backup-error.ts';
 import { fileMode } from '../../node/system/make-folders.ts';
+import { closing } from './closing.ts';
 import { type Counts, exportFormat } from './export-line.ts';
 
 const chunkBytes = 65_536;
@@ -24,12 +26,12 @@ export interface CheckedExport {
 export async function openExport(file: string, progress?: () => void): Promise<FileHandle> {
   const source = await open(file);
   if ((await source.stat()).isFile()) return source;
-  await using pipe = source;
+  await using _source = closing(source);
   const path = join(tmpdir(), `tuplet-import-${randomUUID()}`);
   const copy = await open(path, 'ax+', fileMode);
   try {
     await rm(path);
-    for await (const chunk of pipe.createReadStream({ autoClose: false })) {
+    for await (const chunk of source.createReadStream({ autoClose: false })) {
       await copy.appendFile(chunk);
       progress?.();
     }

@@ -19,6 +19,7 @@ import { fileMode } from '../../node/system/make-folders.ts';
 import type { Effect, SpaceDefinition } from '../../schema/gen/log.ts';
 import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
+import { closing } from './closing.ts';
 import {
   type Counts,
   definitionLine,
@@ -75,7 +76,8 @@ export async function exportCluster(client: Client, options: ExportOptions): Pro
     if (existsSync(file)) throw new BackupError(`${file} already exists: choose another name`);
     const unordered = `${file}.unordered`;
     try {
-      await using scratch = await open(unordered, 'w+', fileMode);
+      const scratch = await open(unordered, 'w+', fileMode);
+      await using _scratch = closing(scratch);
       await out.writeFile(`${[startLine, ...spaceLines(spaces)].join('\n')}\n`);
       const counts = await writeTuples(client, { ...options, map, spaces, out, scratch });
       await out.writeFile(`${endLine({ spaces: spaces.length, ...counts })}\n`);

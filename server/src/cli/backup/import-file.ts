@@ -2,6 +2,7 @@
  * Imports the lines of an export into a cluster and tracks the result of each line. For the line
  * format, see `export-line.ts`.
  */
+
 import { existsSync } from 'node:fs';
 import { type FileHandle, rm, writeFile } from 'node:fs/promises';
 import { type Client, type Space, Timestamp, TupletError } from '@tuplet/client';
@@ -12,6 +13,7 @@ import { fileMode } from '../../node/system/make-folders.ts';
 import { definitionsWith, definitionText, isInForce } from '../language/definitions.ts';
 import { checkExport, linesOf, openExport } from './check-export.ts';
 import { checkDefinitions, checkNotImported } from './check-target.ts';
+import { closing } from './closing.ts';
 import { type ExportedDefinition, parseLine } from './export-line.ts';
 
 /** Maximum number of lines sent at the same time. */
@@ -88,7 +90,8 @@ type PlacedCopy = readonly [place: number, copy: Copy];
  */
 export async function importFile(client: Client, options: ImportOptions): Promise<Imported> {
   const { file, after, progress, onWarning } = options;
-  await using input = await openExport(file, progress);
+  const input = await openExport(file, progress);
+  await using _input = closing(input);
   const { isMarked, definitionLines, lastLines } = await checkExport(file, input, progress);
   await checkDefinitions(client, definitionLines, options);
   if (after === undefined) await checkNotImported(client, lastLines, options);

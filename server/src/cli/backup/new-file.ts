@@ -1,7 +1,7 @@
 import { type FileHandle, open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { BackupError } from '../../base/backup-error.ts';
-import { fileMode, syncFolder } from '../../node/system/make-folders.ts';
+import { fileMode, syncFile, syncFolder } from '../../node/system/make-folders.ts';
 
 /**
  * Creates a file, open for appending, that gets its name when it is complete and durable. Until then it
@@ -19,7 +19,7 @@ export async function createFile<Result>(
   });
   try {
     const result = await write(file);
-    await file.sync();
+    await syncFile(file);
     await rename(unfinished, path);
     // This also makes the names of files durable that were created there before.
     await syncFolder(dirname(path));

@@ -3,7 +3,7 @@ import { type FileHandle, open, readdir, rm, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { BackupError } from '../../base/backup-error.ts';
 import { removesTuple } from '../../core/partition/jobs/effects.ts';
-import { fileMode, makeFolders } from '../../node/system/make-folders.ts';
+import { fileMode, makeFolders, syncFile } from '../../node/system/make-folders.ts';
 import { version } from '../../node/system/version.ts';
 import { encodeManifest, type GroupFile, type Manifest, manifestName } from './manifest.ts';
 import { createFile } from './new-file.ts';
@@ -78,7 +78,7 @@ async function writeGroups(
         await file?.writeFile(chunk);
       },
       end: async (group, partitions) => {
-        await file?.sync();
+        if (file !== undefined) await syncFile(file);
         onGroup(group, partitions);
       },
     });

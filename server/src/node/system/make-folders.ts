@@ -1,5 +1,5 @@
 import { existsSync, fsync } from 'node:fs';
-import { mkdir, open } from 'node:fs/promises';
+import { type FileHandle, mkdir, open } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { promisify } from 'node:util';
 
@@ -29,14 +29,18 @@ export async function makeFolders(folder: string): Promise<boolean> {
   return missing.length > 0;
 }
 
+/** Like `file.sync()`, which throws with Yarn's Plug'n'Play. */
+export function syncFile(file: FileHandle): Promise<void> {
+  return promisify(fsync)(file.fd);
+}
+
 /** Makes the file names in a folder durable. */
 export async function syncFolder(folder: string): Promise<void> {
   // Windows cannot sync a folder that is open for reading. NTFS has a journal for names.
   if (process.platform === 'win32') return;
   const handle = await open(folder, 'r');
   try {
-    // Yarn's Plug'n'Play replaces the handle by one without `sync`.
-    await promisify(fsync)(handle.fd);
+    await syncFile(handle);
   } finally {
     await handle.close();
   }
