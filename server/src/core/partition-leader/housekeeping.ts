@@ -2,15 +2,15 @@ import type { TupleId } from '../../base/ids.ts';
 import { idleTimestampMs } from '../../base/limits.ts';
 import { jobsWork } from '../partition/jobs/job-work.ts';
 import { batches } from '../partition/store/batches.ts';
-import type { LeaderContext } from './context/leader-context.ts';
+import type { LeaderBasics } from './context/leader-basics.ts';
 
 /** Proposes the log entries that no call asks for, at most one of each kind at a time. */
 export class Housekeeping {
-  readonly #context: LeaderContext;
+  readonly #context: LeaderBasics;
   #isExpiring = false;
   #isGivingBack = false;
 
-  constructor(context: LeaderContext) {
+  constructor(context: LeaderBasics) {
     this.#context = context;
   }
 

@@ -5,7 +5,7 @@ import { rejected } from '../../../schema/rejections.ts';
 import { recordText } from '../../partition/grid/key-checks.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import { placeholderOf } from '../../partition/store/stub.ts';
-import type { LeaderContext } from './leader-context.ts';
+import type { LeaderBasics } from './leader-basics.ts';
 
 /** The causes of this many invalidated reads are kept. Their commits usually follow within milliseconds. */
 const causesMax = 4_096;
@@ -24,13 +24,13 @@ export interface SpaceConflicts {
 }
 
 export class Conflicts {
-  readonly #context: LeaderContext;
+  readonly #context: LeaderBasics;
   /** By the counter of the read. */
   readonly #causes = new Map<number, { readonly space: SpaceId; readonly name: string }>();
   readonly #spaces = new Map<SpaceId, SpaceConflicts>();
   #halvedAtMs = 0;
 
-  constructor(context: LeaderContext) {
+  constructor(context: LeaderBasics) {
     this.#context = context;
   }
 

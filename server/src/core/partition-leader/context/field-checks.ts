@@ -2,7 +2,7 @@
 import { type FieldPath, fixedValue, keyOfStored, type Template } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { StoredRejection } from '../../../schema/gen/log.ts';
-import type { LeaderContext } from './leader-context.ts';
+import type { LeaderBasics } from './leader-basics.ts';
 import { isOwn } from './own-definitions.ts';
 
 /** The parts of a call that name fields. */
@@ -16,7 +16,7 @@ export interface FieldUse {
 
 /** Checks the alternatives that have a plain tag. Returns undefined if they fit. */
 export function fieldMismatch(
-  context: LeaderContext,
+  context: LeaderBasics,
   { space, template, order, summed }: FieldUse,
 ): StoredRejection | undefined {
   const { definitions } = context.state;

@@ -8,7 +8,7 @@ import type { Closed, DefineCommand } from '../../../schema/gen/log.ts';
 import { readChildContents } from '../../../schema/gen/snapshot.ts';
 import { isPlain, plainDefinition } from '../../partition/grid/definition.ts';
 import type { Defined } from '../../partition/grid/definitions.ts';
-import type { LeaderContext } from './leader-context.ts';
+import type { LeaderBasics } from './leader-basics.ts';
 import { holds, isCopy } from './own-definitions.ts';
 
 /** A version is a uint32. */
@@ -19,7 +19,7 @@ const versionMax = 2 ** 32 - 1;
  * at the split, and the merge replaces only those that the child has now. But a partition with many definitions forgets its
  * oldest plain ones. So each entry replaces such a copy with a plain definition.
  */
-export function removalsBefore(context: LeaderContext, closed: Closed): DefineCommand[] {
+export function removalsBefore(context: LeaderBasics, closed: Closed): DefineCommand[] {
   const { definitions } = context.state;
   const belongsToChild = (defined: Defined): boolean =>
     isCopy(context, defined) && holds(context, defined, closed.merge.split) === true;

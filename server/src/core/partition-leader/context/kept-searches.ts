@@ -4,7 +4,7 @@
  */
 import { rowBytes } from '../search/comparison-costs.ts';
 import type { Search } from '../search/search.ts';
-import type { LeaderContext } from './leader-context.ts';
+import type { LeaderBasics } from './leader-basics.ts';
 
 /** Each search learns of every change, and needs some memory for each tuple of the partition. */
 const searchesMax = 8;
@@ -12,11 +12,11 @@ const searchesMax = 8;
 const keptMsMax = 10_000;
 
 export class KeptSearches {
-  readonly #context: LeaderContext;
+  readonly #context: LeaderBasics;
   /** By router and call, the oldest first. */
   readonly #all = new Map<string, { readonly search: Search; readonly endMs: number }>();
 
-  constructor(context: LeaderContext) {
+  constructor(context: LeaderBasics) {
     this.#context = context;
   }
 

@@ -20,6 +20,7 @@ import { Reservations } from '../wait-queue/reservations.ts';
 import { WaitQueue } from '../wait-queue/wait-queue.ts';
 import { Conflicts } from './conflicts.ts';
 import { KeptSearches } from './kept-searches.ts';
+import type { LeaderBasics } from './leader-basics.ts';
 import { LoadSample } from './load-sample.ts';
 import { chargeOf } from './message-bytes.ts';
 import { OpenReads } from './open-reads.ts';
@@ -35,17 +36,15 @@ const waitingProposalsMax = 16;
  * The state that all parts of a leader share, and how they log entries, answer calls and limit what
  * waits.
  */
-export class LeaderContext {
+export class LeaderContext implements LeaderBasics {
   readonly partition: PartitionId;
   readonly epoch: Term;
-  /** The applied index at which this leader began. See AttemptId. */
   readonly leadership: LogIndex;
   /** The monotonic time at which it began, in ms. */
   readonly beganMs: number;
   readonly state: PartitionState;
   readonly ports: LeaderPorts;
   readonly limits: StateLimits;
-  /** The meter of the state's tuples. */
   readonly comparisons: ComparisonMeter;
   readonly locks: Locks;
   readonly parked: ParkedCalls = new ParkedCalls();
@@ -118,12 +117,10 @@ export class LeaderContext {
     this.searches = new Searches(state.tuples, this.charges);
   }
 
-  /** Monotonic time of the current message, entry or tick, in ms. */
   get nowMs(): number {
     return this.ports.nowMs();
   }
 
-  /** Returns increasing numbers for waiting calls and queues. */
   nextSerial(): number {
     this.#serials += 1;
     return this.#serials;
@@ -135,7 +132,6 @@ export class LeaderContext {
     return this.#lastAge;
   }
 
-  /** Appends an entry to the log. `settle` receives its outcome if this leader still leads. */
   propose(command: Command, settle: Settle): void {
     if (this.#waiting.length > 0) this.proposeWaiting();
     this.#propose(command, settle);
@@ -273,7 +269,6 @@ export class LeaderContext {
     );
   }
 
-  /** Sends an answer to the call's router. */
   answer(to: RouterId, call: CallId, answer: Answer): void {
     this.ports.send(to, this.#message(call, answer));
   }

@@ -5,14 +5,14 @@
 import type { Split } from '../../../schema/gen/map.ts';
 import { routingOf } from '../../cluster/space-checks.ts';
 import type { Defined } from '../../partition/grid/definitions.ts';
-import type { LeaderContext } from './leader-context.ts';
+import type { LeaderBasics } from './leader-basics.ts';
 
 /**
  * Whether the partition has tuples of a definition, or would have without one of its splits. Undefined if the leader's map
  * lacks their space.
  */
 export function holds(
-  { ports, state }: LeaderContext,
+  { ports, state }: LeaderBasics,
   {
     space,
     definition: {
@@ -27,17 +27,17 @@ export function holds(
 }
 
 /** Whether the partition is known to have the tags of a definition. */
-export function isOwn(context: LeaderContext, defined: Defined): boolean {
+export function isOwn(context: LeaderBasics, defined: Defined): boolean {
   return holds(context, defined) === true;
 }
 
 /** Whether only other partitions are known to have them. */
-export function isCopy(context: LeaderContext, defined: Defined): boolean {
+export function isCopy(context: LeaderBasics, defined: Defined): boolean {
   return holds(context, defined) === false;
 }
 
 /** Whether the partition has a definition in a space that is newer than the leader's map. */
-export function hasUnknownSpace({ state, ports: { map } }: LeaderContext): boolean {
+export function hasUnknownSpace({ state, ports: { map } }: LeaderBasics): boolean {
   return state.definitions
     .all()
     .some(({ space }) => map.spaceById(space) === undefined && !map.wasDropped(space));

@@ -10,7 +10,7 @@ import type { SpaceQuotas } from '../../../schema/gen/map.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import { claimExists } from '../../partition/jobs/job-life.ts';
 import { writtenTupleBytes } from '../../partition/sessions/sessions.ts';
-import type { LeaderContext } from './leader-context.ts';
+import type { LeaderBasics } from './leader-basics.ts';
 
 /** Steps and reasons can use this multiple of the budget, so that work can be finished. */
 const workShare = 2;
@@ -21,11 +21,11 @@ const shortReasonLength = 16;
 
 /** The budgets of the spaces that have a quota of bytes. Other spaces have no limit. */
 export class Budgets {
-  readonly #context: LeaderContext;
+  readonly #context: LeaderBasics;
   /** The spaces with a `forget-requests` entry in flight. */
   readonly #forgetting = new Set<SpaceId>();
 
-  constructor(context: LeaderContext) {
+  constructor(context: LeaderBasics) {
     this.#context = context;
   }
 

@@ -10,7 +10,7 @@ import type {
   ListedWaiter,
 } from '../../../schema/gen/coordination.ts';
 import { templateOf } from '../../partition/jobs/wait-table.ts';
-import type { LeaderContext } from '../context/leader-context.ts';
+import type { LeaderBasics } from '../context/leader-basics.ts';
 import { rowBytes } from '../search/comparison-costs.ts';
 import { everything, mayOverlap } from '../search/conditions.ts';
 import type { SlicedSearch } from '../search/searches.ts';
@@ -52,7 +52,7 @@ export class WaiterListing implements SlicedSearch {
   readonly isCostly = true;
   /** Set when `resume` has returned true. */
   found: FoundWaiters | undefined;
-  readonly #context: LeaderContext;
+  readonly #context: LeaderBasics;
   readonly #sources: WaiterSources;
   readonly #question: AskWaiters;
   readonly #steps: Generator<void, FoundWaiters>;
@@ -68,12 +68,7 @@ export class WaiterListing implements SlicedSearch {
   /** When the present slice ends: see `ComparisonMeter`. */
   #end = 0;
 
-  constructor(
-    context: LeaderContext,
-    sources: WaiterSources,
-    space: SpaceId,
-    question: AskWaiters,
-  ) {
+  constructor(context: LeaderBasics, sources: WaiterSources, space: SpaceId, question: AskWaiters) {
     this.space = space;
     this.template = question.template ?? everything;
     this.#context = context;

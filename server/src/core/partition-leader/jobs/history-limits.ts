@@ -1,5 +1,5 @@
 import { doneBytesDefault } from '@tuplet/proto';
-import type { LeaderContext } from '../context/leader-context.ts';
+import type { LeaderBasics } from '../context/leader-basics.ts';
 import type { MapInfo } from '../context/ports.ts';
 
 /**
@@ -7,12 +7,12 @@ import type { MapInfo } from '../context/ports.ts';
  * map differ from the partition's (semantics 13.1). So all replicas, and the next leader, use the same limits.
  */
 export class HistoryLimits {
-  readonly #context: LeaderContext;
+  readonly #context: LeaderBasics;
   #seen: MapInfo['quotas'] | undefined;
   #seenDoneBytesMax = Number.POSITIVE_INFINITY;
   #inFlight = 0;
 
-  constructor(context: LeaderContext) {
+  constructor(context: LeaderBasics) {
     this.#context = context;
   }
 

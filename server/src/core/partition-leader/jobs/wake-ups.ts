@@ -6,7 +6,7 @@ import { waitExists } from '../../partition/jobs/job-life.ts';
 import { jobsWork } from '../../partition/jobs/job-work.ts';
 import { keyOfWait } from '../../partition/jobs/wait-requests.ts';
 import { batches } from '../../partition/store/batches.ts';
-import type { LeaderContext } from '../context/leader-context.ts';
+import type { LeaderBasics } from '../context/leader-basics.ts';
 
 /** How many steps the router works on at a time. A million waits can time out together. */
 const stepsAtOnceMax = 256;
@@ -25,12 +25,12 @@ interface Attempt {
 }
 
 export class WakeUps {
-  readonly #context: LeaderContext;
+  readonly #context: LeaderBasics;
   /** The jobs that entries in flight wake. */
   readonly #waking = new Set<TupleId>();
   readonly #attempts = new Map<TupleId, Attempt>();
 
-  constructor(context: LeaderContext) {
+  constructor(context: LeaderBasics) {
     this.#context = context;
   }
 

@@ -4,7 +4,7 @@
  */
 import type { Sequence, SessionId, TupleId } from '../../../base/ids.ts';
 import type { Acknowledge } from '../../../schema/gen/coordination.ts';
-import type { LeaderContext } from '../context/leader-context.ts';
+import type { LeaderBasics } from '../context/leader-basics.ts';
 
 /** A receipt whose entry is in flight. */
 interface InFlight {
@@ -17,10 +17,10 @@ interface InFlight {
 const lowWatermark = 1 as Sequence;
 
 export class RepeatedReceipts {
-  readonly #context: LeaderContext;
+  readonly #context: LeaderBasics;
   readonly #inFlight = new Map<TupleId, InFlight>();
 
-  constructor(context: LeaderContext) {
+  constructor(context: LeaderBasics) {
     this.#context = context;
   }
 

@@ -7,14 +7,14 @@ import {
   contentsOf,
   isSmall,
 } from '../../partition/splits/close.ts';
-import type { LeaderContext } from '../context/leader-context.ts';
+import type { LeaderBasics } from '../context/leader-basics.ts';
 import { hasUnknownSpace, isOwn } from '../context/own-definitions.ts';
 
 /** `isSmall` does not count definitions and the results of sessions, which get this much more, in bytes. */
 const restBytesMax = 1_024 * 1_024;
 
 /** Returns the encoded contents for the entry CLOSE, or why the partition cannot close. No entry may be in flight. */
-export function encodedContents(context: LeaderContext): Uint8Array | string {
+export function encodedContents(context: LeaderBasics): Uint8Array | string {
   const { state } = context;
   if (!isSmall(state)) return 'it has grown';
   if (awaitsReceipts(state))
@@ -26,7 +26,7 @@ export function encodedContents(context: LeaderContext): Uint8Array | string {
 }
 
 /** Whether the partition has closed so long ago that no stream and no search needs it. */
-export function isObsolete({ state, ports }: LeaderContext): boolean {
+export function isObsolete({ state, ports }: LeaderBasics): boolean {
   const { family, finished, limits } = state;
   const closedAtMs = family.closing?.timestampMs ?? Number.POSITIVE_INFINITY;
   const hasHistory = [...finished.spaces.values()].some(({ count }) => count > 0);

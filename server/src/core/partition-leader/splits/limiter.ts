@@ -7,7 +7,7 @@ import { identityOfValue, type Value } from '@tuplet/proto';
 import type { PartitionId, SpaceId } from '../../../base/ids.ts';
 import type { Share, Usage } from '../../../schema/gen/coordination.ts';
 import { layoutOf } from '../../cluster/space-checks.ts';
-import type { LeaderContext } from '../context/leader-context.ts';
+import type { LeaderBasics } from '../context/leader-basics.ts';
 import { noShare } from '../search/queues/queue.ts';
 import { divide, type Need } from './divide-limit.ts';
 
@@ -54,13 +54,13 @@ interface Total {
 }
 
 export class Limiter {
-  readonly #context: LeaderContext;
+  readonly #context: LeaderBasics;
   /** The totals with running rounds, by space and tag. */
   readonly #active = new Map<string, Total>();
   readonly #all = new Map<string, Total>();
   #rounds = 0;
 
-  constructor(context: LeaderContext) {
+  constructor(context: LeaderBasics) {
     this.#context = context;
   }
 

@@ -4,11 +4,11 @@ import type { SpaceId } from '../../../base/ids.ts';
 import type { CommitChange } from '../../../schema/gen/coordination.ts';
 import type { PartChange } from '../../../schema/gen/log.ts';
 import { noRow } from '../../partition/store/rows.ts';
-import type { LeaderContext } from '../context/leader-context.ts';
+import type { LeaderBasics } from '../context/leader-basics.ts';
 
 /** Leaves out the claims that are not in this partition. `missing` has their positions. */
 export function withoutMovedClaims(
-  context: LeaderContext,
+  context: LeaderBasics,
   space: SpaceId,
   all: readonly PartChange[],
 ): { readonly changes: readonly PartChange[]; readonly missing: readonly number[] } {
@@ -21,7 +21,7 @@ export function withoutMovedClaims(
  * The home does not ask other partitions for the claims that it has itself. Otherwise each running job would need a
  * prepare after a split, just when the nodes are overloaded.
  */
-export function withoutOtherHolders(context: LeaderContext, change: CommitChange): CommitChange {
+export function withoutOtherHolders(context: LeaderBasics, change: CommitChange): CommitChange {
   const [own, ...others] = change.parts;
   if (own === undefined || others.length === 0) return change;
   const found = positionsOfClaims(context, change.space, own.changes, 'found');
@@ -36,7 +36,7 @@ export function withoutOtherHolders(context: LeaderContext, change: CommitChange
 
 /** The positions of the claims that are found or missing here. Considers only claims that a split may have moved. */
 function positionsOfClaims(
-  { state }: LeaderContext,
+  { state }: LeaderBasics,
   space: SpaceId,
   changes: readonly PartChange[],
   wanted: 'found' | 'missing',

@@ -3,13 +3,13 @@ import { merge } from '../../../base/collections.ts';
 import type { CommitChange } from '../../../schema/gen/coordination.ts';
 import type { PartChange } from '../../../schema/gen/log.ts';
 import { counterAt } from '../../partition/tuples/write.ts';
-import type { LeaderContext } from '../context/leader-context.ts';
+import type { LeaderBasics } from '../context/leader-basics.ts';
 
 /** Maximum number of counters to skip (32 ms of them), for other writes that reach a partition before this commit. */
 const skippedMax = 256;
 
 /** Gives the new tuples consecutive counters, in the order of the request. */
-export function numberWrites({ state, ports }: LeaderContext, change: CommitChange): CommitChange {
+export function numberWrites({ state, ports }: LeaderBasics, change: CommitChange): CommitChange {
   const { parts } = change;
   if (parts.length === 1 || parts.filter(({ changes }) => changes.some(isWrite)).length < 2)
     return change;

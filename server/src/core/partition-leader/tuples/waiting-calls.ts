@@ -4,7 +4,7 @@ import type { Charge } from '../../../base/call-memory.ts';
 import type { CallId, RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Query, Read, Take } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
-import type { LeaderContext } from '../context/leader-context.ts';
+import type { LeaderBasics } from '../context/leader-basics.ts';
 import type { Link } from '../search/ranked-list.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import { type IndexEntry, placesBytes, type Waiting } from '../search/waiting-index.ts';
@@ -57,7 +57,7 @@ export class WaitingCall implements Waiting {
   search: SlicedSearch | undefined = undefined;
   entry: IndexEntry | undefined = undefined;
 
-  constructor(from: RouterId, { call, query, waitEnded }: Take | Read, context: LeaderContext) {
+  constructor(from: RouterId, { call, query, waitEnded }: Take | Read, context: LeaderBasics) {
     this.router = from;
     this.call = call;
     this.query = query;
@@ -118,7 +118,7 @@ export class WaitingTake extends WaitingCall implements Waiter {
     return thresholdOf(this.query.template);
   }
 
-  constructor(from: RouterId, take: Take, context: LeaderContext, service: Service) {
+  constructor(from: RouterId, take: Take, context: LeaderBasics, service: Service) {
     super(from, take, context);
     this.service = service;
     this.arrivalMs = Math.floor(context.nowMs - (take.query.waitedMs ?? 0));
