@@ -12,11 +12,17 @@ const patiently = { timeoutMs: 180_000 };
 /** The pause of each loop, in ms. It limits the load. */
 const pauseMs = 1_000;
 const batchSize = 200;
+/** So many requests always wait for stock, and so many are added and served in each turn. */
+const waitingRequests = 500;
+const servedRequests = 5;
 
 export class SoakLoad {
   readonly problems: string[] = [];
   /** The number of receipts of each customer. */
   readonly #turns = customers.map(() => 0);
+  /** The ids of the requests without a grant. */
+  readonly #requests = new Set<number>();
+  #lastRequest = 0;
   readonly #space: Space;
   readonly #url: string;
   readonly #random: Prng;
@@ -37,16 +43,24 @@ export class SoakLoad {
   async start(): Promise<void> {
     const space = this.#space;
     await space.define('order', { key: 1, ordered: true });
-    for (const tag of ['approval', 'receipt', 'item']) await space.define(tag, { key: 1 });
-    for (const tag of ['spent', 'earned', 'document'])
+    for (const tag of ['approval', 'receipt', 'item', 'request', 'grant'])
+      await space.define(tag, { key: 1 });
+    for (const tag of ['spent', 'earned', 'document', 'stock'])
       await space.define(tag, { key: 1, unique: true });
     for (const customer of customers)
       for (const tag of ['spent', 'earned']) await space.put([tag, customer, 0]);
+    await space.put(['stock', 'tea', 0]);
+    await space.writeMany([1, 2].map((scale) => ['scale', scale]));
+    await this.#request(waitingRequests);
     const documents = space.notify(['document', t.int, t.int, t.string]);
     await documents.ready;
 
     for (const customer of customers) this.#repeat((turn) => this.#order(customer, turn));
     this.#repeat((turn) => this.#passBatch(turn));
+    this.#repeat(async () => {
+      await this.#request(servedRequests);
+      await this.#deliver(servedRequests);
+    });
     this.#repeat((turn) => this.#visit(turn));
     this.#repeat(() => this.#audit());
     this.#repeat(async (turn) => {
@@ -63,7 +77,10 @@ export class SoakLoad {
     await Promise.all(this.#loops);
     await this.#noteProblem(async () => {
       expect(await this.#audit(), this.orders, 'the sum of all payments');
-      const passing = t.oneOf('order', 'approval', 'receipt', 'item', 'visit');
+      await this.#deliver(this.#requests.size);
+      expect(Number(await this.#space.sum(['stock', t.rest], 2, patiently)), 0, 'the stock');
+      expect(await this.#space.count(['scale', t.int], patiently), 2, 'the number of scales');
+      const passing = t.oneOf('order', 'approval', 'receipt', 'item', 'visit', 'request', 'grant');
       const states = ['ready', 'claimed', 'delayed', 'waiting', 'dead'] as const;
       const left = await this.#space.count([passing, t.rest], { ...patiently, states });
       expect(left, 0, 'the number of remaining tuples');
@@ -79,6 +96,29 @@ export class SoakLoad {
     const [, , paid] = await space.take(['receipt', customer, t.int], patiently);
     expect(paid, turn, `the next receipt of customer ${customer}`);
     this.#turns[customer] = turn + 1;
+  }
+
+  /** Jobs that wait for a piece of stock and for a scale: see soak-worker.ts. */
+  async #request(count: number): Promise<void> {
+    const ids = Array.from({ length: count }, (_, at) => this.#lastRequest + 1 + at);
+    this.#lastRequest += count;
+    for (const id of ids) this.#requests.add(id);
+    await this.#space.writeMany(
+      ids.map((id) => ['request', id]),
+      patiently,
+    );
+  }
+
+  /** Each piece must serve exactly one request. Faults can change the order, but no request may starve. */
+  async #deliver(pieces: number): Promise<void> {
+    await this.#space.increment(['stock', 'tea', t.int], 2, pieces, patiently);
+    for (let piece = 0; piece < pieces; piece += 1) {
+      const [, id] = await this.#space.take(['grant', t.int], patiently);
+      if (!this.#requests.delete(id)) throw new Error(`request ${id} was granted twice`);
+    }
+    const [oldest = this.#lastRequest] = this.#requests;
+    if (this.#lastRequest - oldest > 2 * waitingRequests)
+      throw new Error(`request ${oldest} starves: the newest one is ${this.#lastRequest}`);
   }
 
   /** Many small tuples, and one that expires. */

@@ -23,3 +23,13 @@ client.space('default').worker(
   },
   { concurrency: 8, onFailure() {} },
 );
+client.space('default').worker(
+  ['request', t.int],
+  ([, id], claim) =>
+    claim.complete(async (tx) => {
+      tx.write(await tx.take(['scale', t.int]));
+      tx.increment(['stock', 'tea', t.atLeast(1)], 2, -1, { wait: true });
+      tx.write(['grant', id]);
+    }),
+  { concurrency: 8, onFailure() {} },
+);
