@@ -400,11 +400,13 @@ async def test_unknown_and_missing_keys_stay_with_their_element(space, arrange, 
 async def test_unknown_keys_of_changed_elements_need_a_certain_order(space):
     Mail = create_model("Mail", to=Annotated[str, AfterValidator(str.lower)])
     by_name = AfterValidator(lambda mails: sorted(mails, key=lambda mail: mail.to))
-    Kept = create_model("Kept", id=int, mails=list[Mail])
-    Sorted = create_model("Sorted", id=int, mails=Annotated[list[Mail], by_name])
+    ranks = Annotated[list[int], AfterValidator(sorted)]
+    Kept = create_model("Kept", id=int, mails=list[Mail], ranks=ranks)
+    Sorted = create_model("Sorted", id=int, mails=Annotated[list[Mail], by_name], ranks=ranks)
     for model in (Kept, Sorted):
         await space.define(model, key="id", unique=True)
-        await space.put((model.__name__.lower(), 1, [{"to": x, "by": x} for x in ("BOB", "ANN")]))
+        mails = [{"to": x, "by": x} for x in ("BOB", "ANN")]
+        await space.put((model.__name__.lower(), 1, mails, [1, 2]))
     await space.put(await space.get(Kept, 1))
     assert [each["by"] for each in (await space.get("kept", 1))[2]] == ["BOB", "ANN"]
     with pytest.raises(TupletError, match="would lose stored keys"):

@@ -4,8 +4,13 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
+from functools import reduce
 from itertools import product
+from operator import getitem
 from typing import Any
+
+Path = tuple[Any, ...]
+"""The keys and indexes that lead to a value in an output."""
 
 _Unpaired = dict[int, dict[str, Any]]
 """The elements without a partner: by position, their plain values by path."""
@@ -14,7 +19,7 @@ _SHAPE_PAIRS_MAX = 256
 """Each pair of shapes costs a pass over their elements."""
 
 LOST_KEY = "\0lost"
-"""The only unknown key of an element whose source is not certain, if that may have had some."""
+"""Marks an element that could not be matched to a stored one with unknown keys. Writing it fails."""
 
 
 def sources_of(
@@ -23,7 +28,7 @@ def sources_of(
     """The source of each element of the output.
 
     A validator can strip, add and change keys, and also sort or filter the list. `keeps_order` tells
-    whether it leaves lists in order, for elements that their values do not identify.
+    whether it leaves this list in order, for elements that their values do not identify.
     """
     if stored == output:
         return stored
@@ -50,15 +55,46 @@ def sources_of(
 
 
 def _lost_source(output: Any) -> Any:
-    return [_lost_source(each) for each in output] if isinstance(output, list) else {LOST_KEY: True}
+    if isinstance(output, list):
+        return [_lost_source(each) for each in output]
+    inner = output if isinstance(output, dict) else {}
+    return {**{key: _lost_source(each) for key, each in inner.items()}, LOST_KEY: True}
 
 
-def mirrored(value: Any) -> Any:
-    """A copy in which all lists are reversed."""
+class OrderProbe:
+    """Tells whether validators leave a list in order: if so, rotating its input rotates its output."""
+
+    def __init__(self, stored: Any, validate: Callable[[Any], Any]) -> None:
+        self._stored = stored
+        self._validate = validate
+        # Lists whose paths differ only in indexes share an answer, because each costs a validation.
+        self._answers: dict[tuple[str | None, ...], bool] = {}
+
+    def keeps_order(self, stored: list[Any], output: list[Any], path: Path) -> bool:
+        expected = _rotated(output)
+        # Equal elements would show nothing, and a sort leaves them in order.
+        if expected == output:
+            return True
+        name = tuple(step if isinstance(step, str) else None for step in path)
+        if name not in self._answers:
+            try:
+                other = self._validate(_with_rotated(self._stored, stored))
+                self._answers[name] = reduce(getitem, path, other) == expected
+            except Exception:
+                self._answers[name] = False
+        return self._answers[name]
+
+
+def _rotated(items: list[Any]) -> list[Any]:
+    return items[1:] + items[:1]
+
+
+def _with_rotated(value: Any, target: list[Any]) -> Any:
     if isinstance(value, list):
-        return [mirrored(each) for each in reversed(value)]
+        copy = [_with_rotated(each, target) for each in value]
+        return _rotated(copy) if value is target else copy
     if isinstance(value, dict):
-        return {key: mirrored(each) for key, each in value.items()}
+        return {key: _with_rotated(each, target) for key, each in value.items()}
     return value
 
 

@@ -15,7 +15,7 @@ from typing import Annotated, Any, get_args, get_origin
 from uuid import UUID
 
 from ._contract import TupletError
-from ._list_sources import LOST_KEY, mirrored, sources_of
+from ._list_sources import LOST_KEY, OrderProbe, Path, sources_of
 
 STORED_AS_STRING = (UUID, Decimal, date)
 """The types that a model stores as strings."""
@@ -81,17 +81,8 @@ def validated(cls: Any, values: dict[str, Any]) -> Any:
         model = cls.model_validate(values, **_AS_STORED)
     except Exception as error:
         raise _mismatch(cls, error) from None
-
-    @cache
-    def keeps_order() -> bool:
-        """A validator that sorts a list does not reverse its output when its input is reversed."""
-        try:
-            other = cls.model_validate(mirrored(values), **_AS_STORED)
-        except Exception:
-            return False
-        return bool(mirrored(dumped(other)) == dumped(model))
-
-    _keep_unknown(model, values, cls, keeps_order)
+    probe = OrderProbe(values, lambda other: dumped(cls.model_validate(other, **_AS_STORED)))
+    _keep_unknown(model, values, cls, probe, ())
     return model
 
 
@@ -102,16 +93,18 @@ def remember(model: Any, name: str, value: Any) -> None:
         vars(model)[name] = value
 
 
-def _keep_unknown(value: Any, stored: Any, owner: type, keeps_order: Callable[[], bool]) -> None:
+def _keep_unknown(value: Any, stored: Any, owner: type, probe: OrderProbe, path: Path) -> None:
     """Lets each nested model carry the stored keys that it lacks. A newer program may have added them."""
     if isinstance(value, (list, tuple)) and isinstance(stored, list):
         if not all(isinstance(each, _SCALARS) for each in value):
-            for each, source in zip(value, sources_of(stored, dumped(value), keeps_order)):
-                _keep_unknown(each, source, owner, keeps_order)
+            output = dumped(value)
+            sources = sources_of(stored, output, lambda: probe.keeps_order(stored, output, path))
+            for at, (each, source) in enumerate(zip(value, sources)):
+                _keep_unknown(each, source, owner, probe, (*path, at))
     elif isinstance(stored, dict) and (isinstance(value, dict) or is_model(type(value))):
         known = value if isinstance(value, dict) else _entries(value)
         for key in known.keys() & stored.keys():
-            _keep_unknown(known[key], stored[key], owner, keeps_order)
+            _keep_unknown(known[key], stored[key], owner, probe, (*path, key))
         if not isinstance(value, dict):
             # `model_copy` keeps these attributes, and `==` ignores them.
             if unknown := {key: each for key, each in stored.items() if key not in known}:

@@ -16,12 +16,12 @@ interface Shape {
 /** Each pair of an input's and an output's shape costs a pass over their elements. */
 const shapePairsMax = 256;
 
-/** The only unknown key of an element whose source is not certain, if that source may have had unknown keys. */
+/** Marks an element that could not be matched to an input with unknown keys. Writing it back fails. */
 export const lostKey = '\0lost';
 
 /**
  * Returns the source of each element of the output. A schema can strip, add and change entries, and also sort or filter
- * the list. `keepsOrder` tells whether the schema leaves lists in order, for elements that their values do not identify.
+ * the list. `keepsOrder` tells whether the schema leaves this list in order, for elements that their values do not identify.
  */
 export function sourcesOf(
   input: readonly unknown[],
@@ -56,13 +56,6 @@ export function sourcesOf(
 
 function lostSource(output: unknown): unknown {
   return Array.isArray(output) ? output.map(lostSource) : { [lostKey]: true };
-}
-
-/** A copy in which all lists are reversed. */
-export function mirrored(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(mirrored).reverse();
-  if (!isRecord(value)) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, mirrored(each)]));
 }
 
 /** The position in the input for each position in the output. */
@@ -145,6 +138,8 @@ function leavesOf(element: unknown): Leaves {
       if (value !== undefined) leaves.set(path, textOf(value));
     } else if (!seen.has(value)) {
       seen.add(value);
+      // The unknown keys of a record that was read.
+      if (Object.getOwnPropertySymbols(value).length > 0) leaves.set(`${path}.${lostKey}`, '');
       for (const [key, each] of Object.entries(value)) visit(each, `${path}.${key}`);
     }
   };

@@ -3,8 +3,14 @@ import { isDeepStrictEqual } from 'node:util';
 import { isDate } from 'node:util/types';
 import { decodeValue, type KindName, listedValuesMax, Timestamp } from '@tuplet/proto';
 import { errorFor, messageOf, type TupletError } from '../base/error.ts';
-import { lostKey, mirrored } from './list-sources.ts';
-import { hideUnknown, passUnknown, restoreUnknown, withoutUnknown } from './unknown-entries.ts';
+import { lostKey } from './list-sources.ts';
+import {
+  hideUnknown,
+  passUnknown,
+  restoreUnknown,
+  type SchemaRun,
+  withoutUnknown,
+} from './unknown-entries.ts';
 import { dateOf, fromStored, isRecord, valueBytes, type Writable } from './value.ts';
 
 /** The part of version 1 of https://standardschema.dev that the SDK uses. */
@@ -90,14 +96,14 @@ export class FieldSchema {
 
   /** The schema's output for a value of the program. */
   parse(given: unknown): unknown {
-    return passUnknown(given, this.#stableOutput(given));
+    return passUnknown(this.#runOn(given, this.#stableOutput(given)));
   }
 
   /** What to store for a value of the program. */
   write(given: unknown): Writable {
     const output = this.#stableOutput(given) ?? null;
     const restored = (keeps: (key: string) => boolean): Writable =>
-      restoreUnknown(given, output, this.#owner, keeps) as Writable;
+      restoreUnknown(this.#runOn(given, output), keeps) as Writable;
     const isHarmless = (whole: unknown): boolean => {
       const again = this.#validateStored(this.#readBack(whole));
       return (
@@ -124,17 +130,13 @@ export class FieldSchema {
     const input = withDates(stored);
     const problem = 'has a stored value that no longer fits its schema';
     const output = this.#output(this.#validateStored(input), problem, input);
-    let keepsOrder: boolean | undefined;
-    return hideUnknown(input, output, this.#owner, () => {
-      keepsOrder ??= this.#keepsOrder(input, output);
-      return keepsOrder;
-    });
+    const repeat = (other: unknown): unknown => outputIn(this.#validateStored(other));
+    return hideUnknown({ owner: this.#owner, input, output, repeat });
   }
 
-  /** A schema that sorts a list does not reverse its output when its input is reversed. */
-  #keepsOrder(input: unknown, output: unknown): boolean {
-    const result = this.#validateStored(mirrored(input));
-    return !result.issues && isDeepStrictEqual(mirrored(result.value), output);
+  #runOn(given: unknown, output: unknown): SchemaRun {
+    const repeat = (other: unknown): unknown => outputIn(this.#validateGiven(other));
+    return { owner: this.#owner, input: given, output, repeat };
   }
 
   /** Each read runs the schema again. So it must accept its own output, and must not change it a second time. */
@@ -208,6 +210,10 @@ export class FieldSchema {
     const text = `field ${field} of tag ${this.#tag} ${problem}: ${message}`;
     return errorFor('FIELD_MISMATCH', text, { field, cause: { issues, value } });
   }
+}
+
+function outputIn(result: Result): unknown {
+  return result.issues === undefined ? result.value : undefined;
 }
 
 /** Whether the output is what `String` or `Date` make of a missing value. No schema means to store that. */

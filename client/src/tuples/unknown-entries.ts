@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { isDate } from 'node:util/types';
-import { sourcesOf } from './list-sources.ts';
+import { lostKey, sourcesOf } from './list-sources.ts';
 import { isRecord } from './value.ts';
 
 const unknown: unique symbol = Symbol('unknown entries');
@@ -16,41 +16,47 @@ type Entries = Record<string, unknown> & {
 /** Returns the entries to add to a record of a schema's output, given the same record of its input. */
 type Added = (input: Entries, output: Entries) => Entries | undefined;
 
-/**
- * The output for a stored value, which now carries the stripped entries. `owner` names the tag and the field. For
- * `keepsOrder`, see `sourcesOf`.
- */
-export function hideUnknown(
-  stored: unknown,
-  output: unknown,
-  owner: string,
-  keepsOrder: () => boolean,
-): unknown {
-  const hidden: Added = (record, known) => {
+/** The keys and indexes that lead to a value in an output. */
+type Path = readonly (string | number)[];
+
+/** One run of a field's schema. */
+export interface SchemaRun {
+  /** Names the tag and the field. */
+  readonly owner: string;
+  readonly input: unknown;
+  readonly output: unknown;
+  /** Runs the schema on another input. Undefined if it rejects that. */
+  repeat(input: unknown): unknown;
+}
+
+/** The output for a stored value, which now carries the stripped entries. */
+export function hideUnknown(run: SchemaRun): unknown {
+  return merged(run, (record, known) => {
     const stripped = Object.entries(record).filter(([key]) => !Object.hasOwn(known, key));
     const entries = Object.fromEntries(stripped);
-    return stripped.length > 0 ? { [unknown]: { owner, entries } } : undefined;
-  };
-  return merged(stored, output, hidden, keepsOrder);
+    return stripped.length > 0 ? { [unknown]: { owner: run.owner, entries } } : undefined;
+  });
 }
 
 /** The output for a value of the program, which carries what that value has carried. */
-export function passUnknown(given: unknown, output: unknown): unknown {
-  return merged(given, output, ({ [unknown]: carried }) => carried && { [unknown]: carried });
+export function passUnknown(run: SchemaRun): unknown {
+  return merged(run, (record) => {
+    const carried = carriedBy(record, run.owner);
+    return carried && { [unknown]: carried };
+  });
 }
 
 /** The output for a value of the program, with the owner's entries back in their records, if `keeps` accepts their keys. */
-export function restoreUnknown(
-  given: unknown,
-  output: unknown,
-  owner: string,
-  keeps: (key: string) => boolean,
-): unknown {
-  return merged(given, output, ({ [unknown]: carried }) =>
-    carried?.owner === owner
-      ? Object.fromEntries(Object.entries(carried.entries).filter(([key]) => keeps(key)))
-      : undefined,
-  );
+export function restoreUnknown(run: SchemaRun, keeps: (key: string) => boolean): unknown {
+  return merged(run, (record) => {
+    const carried = carriedBy(record, run.owner);
+    if (carried?.owner !== run.owner) return undefined;
+    return Object.fromEntries(Object.entries(carried.entries).filter(([key]) => keeps(key)));
+  });
+}
+
+function carriedBy(record: Entries, owner: string): Entries[typeof unknown] {
+  return Object.hasOwn(record, lostKey) ? { owner, entries: record } : record[unknown];
 }
 
 /** A value without the symbol property, which some schemas would reject. */
@@ -67,24 +73,50 @@ export function withoutUnknown(value: unknown, copies: Map<unknown, unknown> = n
   return copy;
 }
 
-/** Copies an output, and adds entries to its records. */
-function merged(
-  input: unknown,
-  output: unknown,
-  added: Added,
-  keepsOrder = (): boolean => true,
-): unknown {
-  // The input can know its microseconds: see `dateOf`.
-  if (isDate(input) && isDate(output) && input.getTime() === output.getTime()) return input;
-  if (Array.isArray(input) && Array.isArray(output)) {
-    if (isDeepStrictEqual(input, output)) return input;
-    const sources = sourcesOf(input, output, keepsOrder);
-    return output.map((each, at) => merged(sources[at], each, added, keepsOrder));
-  }
-  if (!isRecord(input) || !isRecord(output)) return output;
-  const entries = Object.entries(output).map(([key, each]) => [
-    key,
-    merged(input[key], each, added, keepsOrder),
-  ]);
-  return { ...added(input, output), ...Object.fromEntries(entries) };
+/** Copies the output, and adds entries to its records. */
+function merged(run: SchemaRun, added: Added): unknown {
+  const keepsOrder = orderProbe(run);
+  const copy = (input: unknown, output: unknown, path: Path): unknown => {
+    // The input can know its microseconds: see `dateOf`.
+    if (isDate(input) && isDate(output) && input.getTime() === output.getTime()) return input;
+    if (Array.isArray(input) && Array.isArray(output)) {
+      if (isDeepStrictEqual(input, output)) return input;
+      const sources = sourcesOf(input, output, () => keepsOrder(input, output, path));
+      return output.map((each, at) => copy(sources[at], each, [...path, at]));
+    }
+    if (!isRecord(input) || !isRecord(output)) return output;
+    const entries = Object.entries(output).map(([key, each]) => [
+      key,
+      copy(input[key], each, [...path, key]),
+    ]);
+    return { ...added(input, output), ...Object.fromEntries(entries) };
+  };
+  return copy(run.input, run.output, []);
+}
+
+/**
+ * Returns a function that tells whether the schema leaves a list in order: if so, rotating its input rotates its output.
+ * Lists whose paths differ only in indexes share the answer, because each answer costs a run of the schema.
+ */
+function orderProbe(run: SchemaRun): (input: unknown[], output: unknown[], path: Path) => boolean {
+  const answers = new Map<string, boolean>();
+  return (input, output, path) => {
+    const expected = rotated(output);
+    // Equal elements would show nothing, and a sort leaves them in order.
+    if (isDeepStrictEqual(expected, output)) return true;
+    const name = path.map((step) => (typeof step === 'number' ? '' : step)).join();
+    if (!answers.has(name)) {
+      const copies = new Map<unknown, unknown>([
+        [input, rotated(input).map((each) => withoutUnknown(each))],
+      ]);
+      const other = run.repeat(withoutUnknown(run.input, copies));
+      const found = path.reduce((value, step) => (value as Entries | undefined)?.[step], other);
+      answers.set(name, isDeepStrictEqual(found, expected));
+    }
+    return answers.get(name) === true;
+  };
+}
+
+function rotated(list: readonly unknown[]): unknown[] {
+  return [...list.slice(1), ...list.slice(0, 1)];
 }

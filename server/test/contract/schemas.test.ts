@@ -426,6 +426,31 @@ for (const [what, lines] of Object.entries(rearranged))
     },
   );
 
+testWithSpace(
+  'a program that changes all elements of a sorted list mixes up no entries',
+  async (t, space) => {
+    const fields = { id: m.int, lines: rearranged.sorts };
+    const Cart = await space.define('cart', { fields, ...byId });
+    await space.put(['cart', 1, ['ann', 'bob'].map((to) => ({ to, by: to }))]);
+    const { lines } = await space.read(Cart.where());
+    const changed = lines.map((line, at) => ({ ...line, to: at === 0 ? 'ZED' : 'AMY' }));
+    const error = await mismatchOf(t, () => space.put(Cart({ id: 1, lines: changed })));
+    t.regex(error.message, /would lose stored keys/);
+  },
+);
+
+testWithSpace(
+  'another sorted list does not make the order of a list uncertain',
+  async (t, space) => {
+    const lines = z.object({ mails, ranks: z.array(z.int()).transform((all) => all.toSorted()) });
+    const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
+    await space.put(['cart', 1, { mails: shouted, ranks: [1, 2] }]);
+    await space.put(await space.read(Cart.where()));
+    const [, , stored] = await space.read(['cart', 1, m.record({})]);
+    t.like(stored, { mails: shouted.map(({ to, by }) => ({ to: to.toLowerCase(), by })) });
+  },
+);
+
 for (const [what, [schema, stored, appended, owners]] of Object.entries(lists))
   testWithSpace(`unknown entries keep their element in a list ${what}`, async (t, space) => {
     const Cart = await space.define('cart', { fields: { id: m.int, lines: schema }, ...byId });
