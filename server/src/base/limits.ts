@@ -241,7 +241,7 @@ assert(
  * so resending such calls can need more. They then wait until there is room (`LeaderChanges`).
  */
 export const openBytesMax: number = 128 * mebibyte;
-/** How many reserves a change can use if its space or node is full (semantics 10.4). */
+/** In a full space or node, a job can use one reserve, and the latest job of a blocked worker two (semantics 10.4). */
 export const reservesMax = 2;
 /** Approximate memory of a tuple without its content, in bytes. */
 export const tupleOverheadBytes = 140;

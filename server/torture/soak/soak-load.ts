@@ -12,9 +12,10 @@ const patiently = { timeoutMs: 180_000 };
 /** The pause of each loop, in ms. It limits the load. */
 const pauseMs = 1_000;
 const batchSize = 200;
-/** So many requests always wait for stock, and so many are added and served in each turn. */
+/** So many requests always wait for stock. */
 const waitingRequests = 500;
-const servedRequests = 5;
+/** So many are added and served in each turn. */
+const requestsPerTurn = 5;
 
 export class SoakLoad {
   readonly problems: string[] = [];
@@ -50,7 +51,7 @@ export class SoakLoad {
     for (const customer of customers)
       for (const tag of ['spent', 'earned']) await space.put([tag, customer, 0]);
     await space.put(['stock', 'tea', 0]);
-    await space.writeMany([1, 2].map((scale) => ['scale', scale]));
+    await space.writeMany([1, 2].map((tool) => ['tool', tool]));
     await this.#request(waitingRequests);
     const documents = space.notify(['document', t.int, t.int, t.string]);
     await documents.ready;
@@ -58,8 +59,8 @@ export class SoakLoad {
     for (const customer of customers) this.#repeat((turn) => this.#order(customer, turn));
     this.#repeat((turn) => this.#passBatch(turn));
     this.#repeat(async () => {
-      await this.#request(servedRequests);
-      await this.#deliver(servedRequests);
+      await this.#request(requestsPerTurn);
+      await this.#deliver(requestsPerTurn);
     });
     this.#repeat((turn) => this.#visit(turn));
     this.#repeat(() => this.#audit());
@@ -79,7 +80,7 @@ export class SoakLoad {
       expect(await this.#audit(), this.orders, 'the sum of all payments');
       await this.#deliver(this.#requests.size);
       expect(Number(await this.#space.sum(['stock', t.rest], 2, patiently)), 0, 'the stock');
-      expect(await this.#space.count(['scale', t.int], patiently), 2, 'the number of scales');
+      expect(await this.#space.count(['tool', t.int], patiently), 2, 'the number of tools');
       const passing = t.oneOf('order', 'approval', 'receipt', 'item', 'visit', 'request', 'grant');
       const states = ['ready', 'claimed', 'delayed', 'waiting', 'dead'] as const;
       const left = await this.#space.count([passing, t.rest], { ...patiently, states });
@@ -98,7 +99,7 @@ export class SoakLoad {
     this.#turns[customer] = turn + 1;
   }
 
-  /** Jobs that wait for a piece of stock and for a scale: see soak-worker.ts. */
+  /** Jobs that borrow a tool and wait for stock: see soak-worker.ts. */
   async #request(count: number): Promise<void> {
     const ids = Array.from({ length: count }, (_, at) => this.#lastRequest + 1 + at);
     this.#lastRequest += count;

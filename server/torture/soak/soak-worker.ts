@@ -27,7 +27,7 @@ client.space('default').worker(
   ['request', t.int],
   ([, id], claim) =>
     claim.complete(async (tx) => {
-      tx.write(await tx.take(['scale', t.int]));
+      tx.write(await tx.take(['tool', t.int]));
       tx.increment(['stock', 'tea', t.atLeast(1)], 2, -1, { wait: true });
       tx.write(['grant', id]);
     }),

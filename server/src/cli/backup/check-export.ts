@@ -6,8 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { BackupError } from '../../base/backup-error.ts';
-import { fileMode } from '../../node/system/make-folders.ts';
-import { closing } from './closing.ts';
+import { closeOnDispose, fileMode } from '../../node/system/make-folders.ts';
 import { type Counts, exportFormat } from './export-line.ts';
 
 const chunkBytes = 65_536;
@@ -26,7 +25,7 @@ export interface CheckedExport {
 export async function openExport(file: string, progress?: () => void): Promise<FileHandle> {
   const source = await open(file);
   if ((await source.stat()).isFile()) return source;
-  await using _source = closing(source);
+  await using _source = closeOnDispose(source);
   const path = join(tmpdir(), `tuplet-import-${randomUUID()}`);
   const copy = await open(path, 'ax+', fileMode);
   try {

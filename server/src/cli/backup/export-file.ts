@@ -15,11 +15,10 @@ import { BackupError } from '../../base/backup-error.ts';
 import type { SpaceId, TupleId } from '../../base/ids.ts';
 import { routingOf } from '../../core/cluster/space-checks.ts';
 import { removesTuple } from '../../core/partition/jobs/effects.ts';
-import { fileMode } from '../../node/system/make-folders.ts';
+import { closeOnDispose, fileMode } from '../../node/system/make-folders.ts';
 import type { Effect, SpaceDefinition } from '../../schema/gen/log.ts';
 import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
-import { closing } from './closing.ts';
 import {
   type Counts,
   definitionLine,
@@ -77,7 +76,7 @@ export async function exportCluster(client: Client, options: ExportOptions): Pro
     const unordered = `${file}.unordered`;
     try {
       const scratch = await open(unordered, 'w+', fileMode);
-      await using _scratch = closing(scratch);
+      await using _scratch = closeOnDispose(scratch);
       await out.writeFile(`${[startLine, ...spaceLines(spaces)].join('\n')}\n`);
       const counts = await writeTuples(client, { ...options, map, spaces, out, scratch });
       await out.writeFile(`${endLine({ spaces: spaces.length, ...counts })}\n`);

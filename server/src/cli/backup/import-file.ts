@@ -9,11 +9,10 @@ import { type Client, type Space, Timestamp, TupletError } from '@tuplet/client'
 import type { Copy, SpaceSettings } from '@tuplet/client/admin';
 import { eventTag, scheduleTag } from '@tuplet/proto';
 import { BackupError } from '../../base/backup-error.ts';
-import { fileMode } from '../../node/system/make-folders.ts';
+import { closeOnDispose, fileMode } from '../../node/system/make-folders.ts';
 import { definitionsWith, definitionText, isInForce } from '../language/definitions.ts';
 import { checkExport, linesOf, openExport } from './check-export.ts';
 import { checkDefinitions, checkNotImported } from './check-target.ts';
-import { closing } from './closing.ts';
 import { type ExportedDefinition, parseLine } from './export-line.ts';
 
 /** Maximum number of lines sent at the same time. */
@@ -91,7 +90,7 @@ type PlacedCopy = readonly [place: number, copy: Copy];
 export async function importFile(client: Client, options: ImportOptions): Promise<Imported> {
   const { file, after, progress, onWarning } = options;
   const input = await openExport(file, progress);
-  await using _input = closing(input);
+  await using _input = closeOnDispose(input);
   const { isMarked, definitionLines, lastLines } = await checkExport(file, input, progress);
   await checkDefinitions(client, definitionLines, options);
   if (after === undefined) await checkNotImported(client, lastLines, options);

@@ -2,18 +2,19 @@
  * Accepts the connections of clients, with or without TLS, and closes those whose certificate is no
  * longer valid.
  */
+
 import { createServer, type Server, type Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import { accessPollMs } from '../../base/limits.ts';
 import { localHost, nameCaller } from '../../node/network/connections/socket-listeners.ts';
-import type { MutualTls } from '../../node/network/tls/peer-credentials.ts';
 import {
   type CertificateProblem,
   certificateProblem,
-  tlsServer,
-} from '../../node/network/tls/tls-server.ts';
+} from '../../node/network/tls/certificate-problems.ts';
+import type { MutualTls } from '../../node/network/tls/peer-credentials.ts';
+import { tlsServer } from '../../node/network/tls/tls-server.ts';
 import type { Failure } from '../../schema/failure.ts';
 
 /**

@@ -45,3 +45,8 @@ export async function syncFolder(folder: string): Promise<void> {
     await handle.close();
   }
 }
+
+/** Closes a file at the end of `await using`. With Yarn's Plug'n'Play, a handle cannot do that itself. */
+export function closeOnDispose(file: FileHandle): AsyncDisposable {
+  return { [Symbol.asyncDispose]: () => file.close() };
+}

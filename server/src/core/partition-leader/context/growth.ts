@@ -22,7 +22,7 @@ export interface Growth {
   readonly fileBytes: number;
   /** Number of tuples that count towards the rate of writes. */
   readonly writes: number;
-  /** How many reserves it can use if there is no room: see `reservesFor`. */
+  /** How many reserves it can use if there is no room: see `reservesFor`. With any, it also ignores the write rate. */
   readonly reserves: number;
   /** Whether it is a copy, to which quotas do not apply. */
   readonly isCopy?: boolean;
@@ -40,11 +40,11 @@ export function memoryBytes({ tuples, bytes }: Growth): number {
 }
 
 /**
- * New work gets no reserve, and a job that has begun gets one. Its results can use that up, and a worker for several
- * stages would then wait for itself. So its latest job gets a second one.
+ * Producers get no reserve, and jobs get one. The latest job of a blocked worker gets two, so that the worker does not
+ * wait for room that only it can free.
  */
-export function reservesFor({ parts, feedsWorker }: CommitChange): number {
-  if (feedsWorker) return reservesMax;
+export function reservesFor({ parts, canUseSecondReserve }: CommitChange): number {
+  if (canUseSecondReserve) return reservesMax;
   return parts.some(({ changes }) => changes.some(({ action }) => action.kind === 'claim')) ? 1 : 0;
 }
 

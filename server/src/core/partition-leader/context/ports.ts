@@ -61,7 +61,7 @@ export interface LeaderPorts {
   /** The usage and the limit of the node's memory, for errors. */
   readonly memoryText?: (() => string) | undefined;
   /**
-   * While something is full: how much of `limits.workReserveBytes` is used, in bytes. Infinity if
+   * While something is full: how many bytes were added since then. Infinity if
    * the rest of the log is needed for takes.
    */
   usedReserveBytes(): number;

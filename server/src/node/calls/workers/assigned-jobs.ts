@@ -28,8 +28,9 @@ interface WorkerSlot {
   readonly counts: Record<JobState, number>;
   /** Whether the batch has failed as a whole. */
   hasFailed: boolean;
-  /** Grows with each slot that the worker fills. */
-  readonly serial: number;
+  /** Its neighbours among the slots that have jobs, in the order in which they were filled. */
+  earlier: WorkerSlot | undefined;
+  later: WorkerSlot | undefined;
 }
 
 /** `reported`: the worker has reported its end. `blocked`: the partition has no room for that end. */
@@ -67,7 +68,7 @@ export class AssignedJobs {
   /** How many slots have ended: so far, when the last take began, and when the last take beyond the concurrency began. */
   readonly #ended = { now: 0, atTake: 0, atSpare: -1 };
   #watchAfterMs = watchAfterMs;
-  #serial = 0;
+  #latest: WorkerSlot | undefined;
 
   constructor(context: WorkerContext) {
     this.#context = context;
@@ -95,11 +96,9 @@ export class AssignedJobs {
     return this.#slots.blocked > 0;
   }
 
-  /** The `serial` of the job, or batch, that the worker has got last and still has. */
-  latestSerial(): number {
-    let latest = 0;
-    for (const { slot } of this.all()) latest = Math.max(latest, slot.serial);
-    return latest;
+  /** Whether the worker has no job that it has got after this one, or after its batch. */
+  isLatest({ slot }: AssignedJob): boolean {
+    return slot === this.#latest;
   }
 
   /** While there is room, the next job is claimed together with the end of the last one. */
@@ -129,8 +128,7 @@ export class AssignedJobs {
   add(assignments: readonly Assignment[], ping: number | undefined): void {
     const { nowMs, options } = this.#context;
     const counts = { running: 0, reported: 0, blocked: 0 };
-    this.#serial += 1;
-    const slot: WorkerSlot = { counts, hasFailed: false, serial: this.#serial };
+    const slot: WorkerSlot = { counts, hasFailed: false, earlier: undefined, later: undefined };
     if (this.lacksRoom && this.#used >= options.concurrency)
       this.#ended.atSpare = this.#ended.atTake;
     for (const assignment of assignments) {
@@ -152,6 +150,10 @@ export class AssignedJobs {
       else this.#byClaim.set(claimName(assignment), job);
       this.#count(job, 1);
     }
+    if (counts.running === 0) return;
+    slot.earlier = this.#latest;
+    if (this.#latest !== undefined) this.#latest.later = slot;
+    this.#latest = slot;
   }
 
   setState(job: AssignedJob, state: JobState): void {
@@ -177,7 +179,7 @@ export class AssignedJobs {
     this.#count(job, -1);
     job.state = 'removed';
     const { running, reported, blocked } = job.slot.counts;
-    if (running + reported + blocked === 0) this.#ended.now += 1;
+    if (running + reported + blocked === 0) this.#emptied(job.slot);
     if (typeof job.watch !== 'number') job.watch();
     return true;
   }
@@ -215,6 +217,16 @@ export class AssignedJobs {
 
   stopWatching(): void {
     for (const { watch } of this.all()) if (typeof watch !== 'number') watch();
+  }
+
+  #emptied(slot: WorkerSlot): void {
+    const { earlier, later } = slot;
+    this.#ended.now += 1;
+    if (earlier !== undefined) earlier.later = later;
+    if (later !== undefined) later.earlier = earlier;
+    else this.#latest = earlier;
+    slot.earlier = undefined;
+    slot.later = undefined;
   }
 
   #count({ slot: { counts }, state }: AssignedJob, by: 1 | -1): void {

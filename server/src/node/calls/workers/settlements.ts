@@ -80,8 +80,6 @@ export class Settlements {
   readonly #jobs: AssignedJobs;
   readonly #sizes: BatchBackoff;
   #unsent: Settlement[] = [];
-  /** While results wait for room: the slot that the worker had filled last at the last flush. */
-  #latestSerial: number | undefined;
 
   constructor(
     context: WorkerContext,
@@ -155,16 +153,15 @@ export class Settlements {
       if (outcome.kind !== 'complete') return `settle in ${originOf(item)}`;
       return onlyWrites(outcome) ? `commit in ${originOf(item)}` : item;
     });
-    this.#latestSerial = this.#jobs.lacksRoom ? this.#jobs.latestSerial() : undefined;
     for (const settlements of requests.values()) this.#send(settlements);
   }
 
   /**
-   * Whether results can use the second reserve (semantics 10.4). A worker without room gets the newest jobs, and only
-   * its latest one can grow. So it finishes a pipeline depth first, which needs little room.
+   * Semantics 10.4: a worker without room gets the newest jobs, and only the results of its latest one can use the
+   * second reserve. So it finishes a pipeline depth first, which needs little room.
    */
-  #feedsWorker({ job, report }: Settlement): boolean {
-    if (job === undefined || job.slot.serial !== this.#latestSerial) return false;
+  #canUseSecondReserve({ job, report }: Settlement): boolean {
+    if (job === undefined || !this.#jobs.lacksRoom || !this.#jobs.isLatest(job)) return false;
     return resultsOf(report.item).some((result) => this.#context.isJob(result));
   }
 
@@ -190,8 +187,10 @@ export class Settlements {
       return;
     }
     const reports = settlements.map(({ report }) => report);
-    const feedsWorker = settlements.every((settlement) => this.#feedsWorker(settlement));
-    ports.call(requestFor(options.space, reports, feedsWorker), (answer) =>
+    const canUseSecondReserve = settlements.every((settlement) =>
+      this.#canUseSecondReserve(settlement),
+    );
+    ports.call(requestFor(options.space, reports, canUseSecondReserve), (answer) =>
       this.#answered(settlements, answer),
     );
   }
@@ -360,7 +359,11 @@ function onlyWrites({ changes, reads }: RequestedTransaction): boolean {
 }
 
 /** The reports are all completions, or none is. */
-function requestFor(space: SpaceRef, reports: readonly Report[], feedsWorker: boolean): Request {
+function requestFor(
+  space: SpaceRef,
+  reports: readonly Report[],
+  canUseSecondReserve: boolean,
+): Request {
   const items = reports.map(({ item }) => item);
   const completions = flatMap(items, ({ outcome }) => (outcome.kind === 'complete' ? outcome : []));
   const [first, report] = [completions[0], reports[0]];
@@ -376,7 +379,10 @@ function requestFor(space: SpaceRef, reports: readonly Report[], feedsWorker: bo
   const transaction = isShared
     ? transactionOf(flatMap(completions, ({ changes }) => changes))
     : first;
-  const commit = commitOf(space, feedsWorker ? merge(transaction, { feedsWorker }) : transaction);
+  const commit = commitOf(
+    space,
+    canUseSecondReserve ? merge(transaction, { canUseSecondReserve }) : transaction,
+  );
   return isShared ? commit : merge(commit, { operation: operationOf(report, first) });
 }
 

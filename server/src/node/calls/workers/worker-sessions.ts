@@ -29,7 +29,7 @@ interface Inherited {
 
 export class WorkerSessions {
   readonly #context: WorkerContext;
-  /** Each job holds its session, and so does `#current`. */
+  /** Each job has a reference to its session, and so has `#current`. */
   readonly #sessions = new Map<SessionId, ProxySession>();
   /** The sessions that `flush` must renew. */
   readonly #due = new Set<ProxySession>();
@@ -48,8 +48,8 @@ export class WorkerSessions {
   prepare(): boolean {
     const session = this.#current;
     if (session === 'opening' || session === 'retired') return false;
-    // A session runs out of room if a partition that does not answer keeps a take open.
-    if (session !== 'none' && session.hasRoom) return true;
+    // A session runs out of sequence numbers if a partition that does not answer keeps a take open.
+    if (session !== 'none' && session.canBeginTake) return true;
     this.#open();
     return false;
   }
@@ -62,21 +62,19 @@ export class WorkerSessions {
   /** A take has claimed these tuples. Call `ended` for each of them later. */
   taken({ session: id, sequence }: SessionOperation, tuples: readonly TupleId[]): void {
     const session = this.#get(id);
-    session.hold(tuples.length);
+    session.retain(tuples.length);
     session.endTake(sequence, tuples);
   }
 
   /** K3: a take without an answer may have claimed tuples in this partition. 0: in any. */
   returnTake({ session: id, sequence }: SessionOperation, partition: PartitionId | 0): void {
-    const session = this.#get(id);
-    session.returnTakes([{ sequence, partition }]);
-    session.endTake(sequence, []);
+    this.#get(id).returnTakes([{ sequence, partition }]);
   }
 
   /** The claim has ended, so it needs neither a receipt nor its session. */
   ended(claim: TakenClaim): void {
     const session = this.#get(claim.session);
-    session.settle(claim);
+    session.markReceived(claim);
     session.release();
   }
 
@@ -173,13 +171,13 @@ export class WorkerSessions {
     });
   }
 
-  #add(id: SessionId, holds: number): ProxySession {
+  #add(id: SessionId, references: number): ProxySession {
     const context = this.#context;
     const ports: ProxySessionPorts = {
       call: (request, answered) => context.ports.call(request, answered),
       after: (delayMs, run) => context.after(delayMs, run),
     };
-    const session = new ProxySession(id, holds, ports, () => this.#sessions.delete(id));
+    const session = new ProxySession(id, references, ports, () => this.#sessions.delete(id));
     this.#sessions.set(id, session);
     return session;
   }

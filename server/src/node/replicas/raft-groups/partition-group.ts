@@ -13,7 +13,12 @@ import type {
   TimestampMs,
   TupleId,
 } from '../../../base/ids.ts';
-import { callEntryBytesMax, logPayloadBytesMax, turnSliceMs } from '../../../base/limits.ts';
+import {
+  callEntryBytesMax,
+  logPayloadBytesMax,
+  reservesMax,
+  turnSliceMs,
+} from '../../../base/limits.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { cutText } from '../../../core/cluster/cut-text.ts';
 import { rejectCall } from '../../../core/partition/apply.ts';
@@ -715,7 +720,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
       memoryText: this.#hooks.memoryText,
       mayGetRoom: () => slabs.hasRoom && room.mayGetRoom(this, this.#nowMs),
       usedReserveBytes: () =>
-        slabs.hasRoom ? room.usedReserveBytes : this.#state.limits.workReserveBytes,
+        slabs.hasRoom ? room.usedReserveBytes : reservesMax * this.#state.limits.workReserveBytes,
       doneBytesMax: () =>
         room.fullFor(this) === 'disk' ? room.doneBytesMax : Number.POSITIVE_INFINITY,
       overQuota: (growth) => this.#hooks.quotas?.rejectionOf(growth),

@@ -141,7 +141,7 @@ export interface RequestedTransaction {
   /** See Validate. */
   readonly readOnlyUser?: string;
   /** See CommitChange. */
-  readonly feedsWorker?: true;
+  readonly canUseSecondReserve?: true;
 }
 
 export interface FlushRequest {

@@ -102,7 +102,7 @@ export class NodeSessions {
     return [...this.#sessions].some((session) => session.owesReceipts);
   }
 
-  /** Whether the router must call `tick`. */
+  /** Whether the router must call `tick`, now or as soon as a session has opened. */
   get wantsTicks(): boolean {
     return this.#sessions.size > 0 || this.#waiting.length > 0;
   }
@@ -163,11 +163,12 @@ class OwnSession {
     this.#leaseMs = leaseMs;
     this.#kept = opened;
     this.#onEnded = onEnded;
+    // One reference, while it is the current session.
     this.proxy = new ProxySession(id, 1, ports, () => this.#end());
   }
 
   get admits(): boolean {
-    return this.#state === 'open' && this.proxy.hasRoom;
+    return this.#state === 'open' && this.proxy.canBeginTake;
   }
 
   get owesReceipts(): boolean {
@@ -195,7 +196,6 @@ class OwnSession {
       giveBack: (returned) => {
         this.#taking.delete(sequence);
         this.proxy.returnTakes([{ sequence, partition: 0 }], returned);
-        this.proxy.endTake(sequence, []);
       },
       expired: () => this.#lapse(),
     });
@@ -208,10 +208,7 @@ class OwnSession {
         this.#unconfirmed -= 1;
       });
     }
-    if (this.#returned.length === 0) return;
-    const returned = this.#returned.splice(0);
-    this.proxy.returnTakes(returned);
-    for (const { sequence } of returned) this.proxy.endTake(sequence, []);
+    if (this.#returned.length > 0) this.proxy.returnTakes(this.#returned.splice(0));
   }
 
   tick(): void {

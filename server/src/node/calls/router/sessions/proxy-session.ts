@@ -26,6 +26,10 @@ export interface ProxySessionPorts {
   after(delayMs: number, run: () => void): void;
 }
 
+type Acknowledgement = Partial<
+  Pick<AcknowledgeRequest, 'lowWatermark' | 'receipts' | 'returned' | 'partition'>
+>;
+
 /** Called once, when the partitions have confirmed a request or have rejected it for good. */
 type Done = (isConfirmed: boolean) => void;
 
@@ -36,19 +40,20 @@ export class ProxySession {
   /** The open takes, the oldest first. Each has no tuples until it ends, and then those that still need a receipt. */
   readonly #takes = new Map<Sequence, Set<TupleId>>();
   #nextSequence = 1 as Sequence;
-  /** The session closes when it has no holds and no open takes. */
-  #holds: number;
+  /** The session closes when it has no references and no open takes. */
+  #references: number;
   #state: 'open' | 'renewing' | 'closing' = 'open';
 
-  constructor(id: SessionId, holds: number, ports: ProxySessionPorts, onClosed: () => void) {
+  constructor(id: SessionId, references: number, ports: ProxySessionPorts, onClosed: () => void) {
     this.id = id;
-    this.#holds = holds;
+    this.#references = references;
     this.#ports = ports;
     this.#onClosed = onClosed;
   }
 
-  /** Whether another take can begin. A partition accepts a limited number above the low watermark, finished or not. */
-  get hasRoom(): boolean {
+  /** A partition accepts a limited number of takes above the low watermark, finished or not. */
+  get canBeginTake(): boolean {
+    if (this.#state === 'closing') return false;
     return this.#nextSequence - this.#lowWatermark < limits.sessionOperationsMax;
   }
 
@@ -62,12 +67,12 @@ export class ProxySession {
   }
 
   /** Keeps the session open until as many calls of `release`. */
-  hold(count: number): void {
-    this.#holds += count;
+  retain(count: number): void {
+    this.#references += count;
   }
 
   release(): void {
-    this.#holds -= 1;
+    this.#references -= 1;
     this.#closeIfUnused();
   }
 
@@ -86,7 +91,7 @@ export class ProxySession {
   }
 
   /** The tuple needs no receipt any more. */
-  settle({ sequence, tuple }: Receipt): void {
+  markReceived({ sequence, tuple }: Receipt): void {
     const tuples = this.#takes.get(sequence);
     if (tuples?.delete(tuple) && tuples.size === 0) this.endTake(sequence, []);
   }
@@ -94,20 +99,21 @@ export class ProxySession {
   /** Tells the partitions that the client has these tuples. The receipts of a take share a request. */
   sendReceipts(receipts: readonly Receipt[], done?: Done): void {
     const takes = [...groupBy(receipts, ({ sequence }) => sequence).values()];
-    // A worker that resumes can name more tuples for a take than a request holds.
-    const parts = pack(flatMap(takes, (take) => pack(take.map((receipt) => [receipt]))));
+    // A worker that resumes can name more tuples for a take than fit into a request.
+    const parts = pack(flatMap(takes, chunks));
     this.#acknowledgeAll(
       parts.map((part) => ({ receipts: part })),
       done,
     );
   }
 
-  /** Lets the partitions return what they may have handed over to these takes. */
+  /** Ends takes, and lets the partitions return what they may have handed over to them. */
   returnTakes(takes: readonly ReturnedTake[], done?: Done): void {
     this.#acknowledgeAll(
-      pack(takes.map((take) => [take])).map((returned) => ({ returned })),
+      chunks(takes).map((returned) => ({ returned })),
       done,
     );
+    for (const { sequence } of takes) this.endTake(sequence, []);
   }
 
   /** Returns all tuples without a receipt in a partition and its descendants, and allows no later takes there. */
@@ -134,14 +140,14 @@ export class ProxySession {
   }
 
   #closeIfUnused(): void {
-    if (this.#holds === 0 && this.#takes.size === 0) this.close();
+    if (this.#references === 0 && this.#takes.size === 0) this.close();
   }
 
-  #acknowledgeAll(parts: readonly Partial<AcknowledgeRequest>[], done: Done | undefined): void {
+  #acknowledgeAll(parts: readonly Acknowledgement[], done: Done | undefined): void {
     let left = parts.length;
     let areConfirmed = true;
     if (left === 0) done?.(true);
-    this.hold(left);
+    this.retain(left);
     for (const part of parts)
       this.#acknowledge(part, (isConfirmed) => {
         areConfirmed &&= isConfirmed;
@@ -151,8 +157,8 @@ export class ProxySession {
       });
   }
 
-  /** Repeats what is not confirmed. An answer can confirm a part, if only some partitions are available. */
-  #acknowledge(part: Partial<AcknowledgeRequest>, done: Done): void {
+  /** Resends until each item is confirmed. An answer can confirm only some, if a partition is unavailable. */
+  #acknowledge(part: Acknowledgement, done: Done): void {
     const { lowWatermark = this.#lowWatermark, receipts = [], returned = [], partition } = part;
     const request: AcknowledgeRequest = {
       kind: 'acknowledge',
@@ -165,11 +171,11 @@ export class ProxySession {
     this.#ports.call(request, (answer) => {
       if (answer.kind !== 'received') {
         const pauseMs = retryPauseMs(answer);
-        if (pauseMs === undefined) done(false);
+        if (pauseMs === undefined || this.#state === 'closing') done(false);
         else this.#ports.after(pauseMs, () => this.#acknowledge(part, done));
         return;
       }
-      for (const receipt of answer.receipts) this.settle(receipt);
+      for (const receipt of answer.receipts) this.markReceived(receipt);
       const rest = {
         receipts: without(receipts, answer.receipts),
         returned: without(returned, answer.returned),
@@ -178,6 +184,11 @@ export class ProxySession {
       else this.#acknowledge(rest, done);
     });
   }
+}
+
+/** Divides items into lists that fit into a request. */
+function chunks<Item>(items: readonly Item[]): Item[][] {
+  return pack(items.map((item) => [item]));
 }
 
 /** Joins neighbouring groups into lists that fit into a request. */
@@ -191,7 +202,7 @@ function pack<Item>(groups: readonly (readonly Item[])[]): Item[][] {
   return lists;
 }
 
-/** An answer has the same objects as its request. */
+/** Compares by identity, because an answer reuses the objects of its request. */
 function without<Item>(sent: readonly Item[], confirmed: readonly Item[]): readonly Item[] {
   if (confirmed.length === sent.length) return [];
   const known = new Set(confirmed);

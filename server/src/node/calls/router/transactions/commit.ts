@@ -89,9 +89,13 @@ function planOf(
   if (isFailure(parts)) return parts;
   const { id, layout } = space;
   const { partition } = present(parts[0], 'a change must have a partition');
-  const { place, feedsWorker } = transaction;
+  const { place, canUseSecondReserve } = transaction;
   return [
-    { partition, change: { kind: 'commit', space: id, age, parts, place, feedsWorker }, layout },
+    {
+      partition,
+      change: { kind: 'commit', space: id, age, parts, place, canUseSecondReserve },
+      layout,
+    },
   ];
 }
 
