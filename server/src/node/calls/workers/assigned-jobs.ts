@@ -28,9 +28,6 @@ interface WorkerSlot {
   readonly counts: Record<JobState, number>;
   /** Whether the batch has failed as a whole. */
   hasFailed: boolean;
-  /** Its neighbours among the slots that have jobs, in the order in which they were filled. */
-  earlier: WorkerSlot | undefined;
-  later: WorkerSlot | undefined;
 }
 
 /** `reported`: the worker has reported its end. `blocked`: the partition has no room for that end. */
@@ -68,7 +65,6 @@ export class AssignedJobs {
   /** How many slots have ended: so far, when the last take began, and when the last take beyond the concurrency began. */
   readonly #ended = { now: 0, atTake: 0, atSpare: -1 };
   #watchAfterMs = watchAfterMs;
-  #latest: WorkerSlot | undefined;
 
   constructor(context: WorkerContext) {
     this.#context = context;
@@ -94,11 +90,6 @@ export class AssignedJobs {
   /** Whether the results of a job wait for room. */
   get lacksRoom(): boolean {
     return this.#slots.blocked > 0;
-  }
-
-  /** Whether the worker has no job that it has got after this one, or after its batch. */
-  isLatest({ slot }: AssignedJob): boolean {
-    return slot === this.#latest;
   }
 
   /** While there is room, the next job is claimed together with the end of the last one. */
@@ -128,7 +119,7 @@ export class AssignedJobs {
   add(assignments: readonly Assignment[], ping: number | undefined): void {
     const { nowMs, options } = this.#context;
     const counts = { running: 0, reported: 0, blocked: 0 };
-    const slot: WorkerSlot = { counts, hasFailed: false, earlier: undefined, later: undefined };
+    const slot: WorkerSlot = { counts, hasFailed: false };
     if (this.lacksRoom && this.#used >= options.concurrency)
       this.#ended.atSpare = this.#ended.atTake;
     for (const assignment of assignments) {
@@ -150,10 +141,6 @@ export class AssignedJobs {
       else this.#byClaim.set(claimName(assignment), job);
       this.#count(job, 1);
     }
-    if (counts.running === 0) return;
-    slot.earlier = this.#latest;
-    if (this.#latest !== undefined) this.#latest.later = slot;
-    this.#latest = slot;
   }
 
   setState(job: AssignedJob, state: JobState): void {
@@ -179,7 +166,7 @@ export class AssignedJobs {
     this.#count(job, -1);
     job.state = 'removed';
     const { running, reported, blocked } = job.slot.counts;
-    if (running + reported + blocked === 0) this.#emptied(job.slot);
+    if (running + reported + blocked === 0) this.#ended.now += 1;
     if (typeof job.watch !== 'number') job.watch();
     return true;
   }
@@ -217,16 +204,6 @@ export class AssignedJobs {
 
   stopWatching(): void {
     for (const { watch } of this.all()) if (typeof watch !== 'number') watch();
-  }
-
-  #emptied(slot: WorkerSlot): void {
-    const { earlier, later } = slot;
-    this.#ended.now += 1;
-    if (earlier !== undefined) earlier.later = later;
-    if (later !== undefined) later.earlier = earlier;
-    else this.#latest = earlier;
-    slot.earlier = undefined;
-    slot.later = undefined;
   }
 
   #count({ slot: { counts }, state }: AssignedJob, by: 1 | -1): void {

@@ -2,22 +2,24 @@
  * The client's side of a session (protocol K2, K3), which a node runs for a client that does not: for a worker, or for
  * a take without a session. Its owner decides when to renew it, and when a tuple counts as received.
  */
-import { manyMax } from '@tuplet/proto';
-import { flatMap } from '../../../../base/collections.ts';
+import { errorRow, manyMax } from '@tuplet/proto';
+import { present } from '../../../../base/assert.ts';
+import { merge } from '../../../../base/collections.ts';
 import { groupBy } from '../../../../base/group-by.ts';
 import type { PartitionId, Sequence, SessionId, TupleId } from '../../../../base/ids.ts';
 import { limits } from '../../../../base/limits.ts';
 import { isFailure } from '../../../../schema/failure.ts';
 import type { SessionOperation } from '../../../../schema/gen/log.ts';
-import {
-  type AcknowledgeRequest,
-  type Answer,
-  type Receipt,
-  type Request,
-  type ReturnedTake,
-  retryPauseMs,
+import type {
+  AcknowledgeRequest,
+  Answer,
+  Receipt,
+  Request,
+  ReturnedTake,
 } from '../context/request.ts';
 
+/** Pause before unconfirmed items are resent, in ms. */
+const resendMs = 200;
 /** No take has this number, so as a low watermark it closes them all. */
 const lastSequence = (2 ** 48) as Sequence;
 
@@ -26,12 +28,17 @@ export interface ProxySessionPorts {
   after(delayMs: number, run: () => void): void;
 }
 
-type Acknowledgement = Partial<
-  Pick<AcknowledgeRequest, 'lowWatermark' | 'receipts' | 'returned' | 'partition'>
->;
-
 /** Called once, when the partitions have confirmed a request or have rejected it for good. */
 type Done = (isConfirmed: boolean) => void;
+
+type Item = Receipt | ReturnedTake;
+
+/** The items of one call of `sendReceipts` or `returnTakes`. */
+interface Sending {
+  unanswered: number;
+  areConfirmed: boolean;
+  readonly done: Done | undefined;
+}
 
 export class ProxySession {
   readonly id: SessionId;
@@ -39,6 +46,10 @@ export class ProxySession {
   readonly #onClosed: () => void;
   /** The open takes, the oldest first. Each has no tuples until it ends, and then those that still need a receipt. */
   readonly #takes = new Map<Sequence, Set<TupleId>>();
+  /** By identity, because an answer reuses the objects of its request. */
+  readonly #unanswered = new Map<Item, Sending>();
+  /** Those of them that wait to be resent. They share requests, so that an overloaded partition gets few. */
+  readonly #due: Item[] = [];
   #nextSequence = 1 as Sequence;
   /** The session closes when it has no references and no open takes. */
   #references: number;
@@ -96,29 +107,24 @@ export class ProxySession {
     if (tuples?.delete(tuple) && tuples.size === 0) this.endTake(sequence, []);
   }
 
-  /** Tells the partitions that the client has these tuples. The receipts of a take share a request. */
+  /** Tells the partitions that the client has these tuples. */
   sendReceipts(receipts: readonly Receipt[], done?: Done): void {
-    const takes = [...groupBy(receipts, ({ sequence }) => sequence).values()];
-    // A worker that resumes can name more tuples for a take than fit into a request.
-    const parts = pack(flatMap(takes, chunks));
-    this.#acknowledgeAll(
-      parts.map((part) => ({ receipts: part })),
-      done,
-    );
+    this.#begin(receipts, done);
   }
 
   /** Ends takes, and lets the partitions return what they may have handed over to them. */
   returnTakes(takes: readonly ReturnedTake[], done?: Done): void {
-    this.#acknowledgeAll(
-      chunks(takes).map((returned) => ({ returned })),
-      done,
-    );
+    this.#begin(takes, done);
     for (const { sequence } of takes) this.endTake(sequence, []);
   }
 
   /** Returns all tuples without a receipt in a partition and its descendants, and allows no later takes there. */
   closeTakes(partition: PartitionId, done: Done): void {
-    this.#acknowledgeAll([{ lowWatermark: lastSequence, partition }], done);
+    const request = merge(this.#requestFor([]), { lowWatermark: lastSequence, partition });
+    this.#ports.call(request, (answer) => {
+      if (answer.kind === 'received' || this.#isHopeless(answer)) done(answer.kind === 'received');
+      else this.#ports.after(resendMs, () => this.closeTakes(partition, done));
+    });
   }
 
   /** Sends a keep-alive, unless one is open. */
@@ -143,68 +149,67 @@ export class ProxySession {
     if (this.#references === 0 && this.#takes.size === 0) this.close();
   }
 
-  #acknowledgeAll(parts: readonly Acknowledgement[], done: Done | undefined): void {
-    let left = parts.length;
-    let areConfirmed = true;
-    if (left === 0) done?.(true);
-    this.retain(left);
-    for (const part of parts)
-      this.#acknowledge(part, (isConfirmed) => {
-        areConfirmed &&= isConfirmed;
-        left -= 1;
-        if (left === 0) done?.(areConfirmed);
-        this.release();
+  #begin(items: readonly Item[], done: Done | undefined): void {
+    if (items.length === 0) done?.(true);
+    const sending = { unanswered: items.length, areConfirmed: true, done };
+    for (const item of items) this.#unanswered.set(item, sending);
+    this.retain(items.length);
+    this.#send(items);
+  }
+
+  #send(items: readonly Item[]): void {
+    for (const some of inRequests(items))
+      this.#ports.call(this.#requestFor(some), (answer) => {
+        // If a partition is unavailable, the answer confirms only the items of the others.
+        if (answer.kind === 'received') {
+          for (const receipt of answer.receipts) this.markReceived(receipt);
+          for (const item of [...answer.receipts, ...answer.returned]) this.#answered(item, true);
+        } else if (this.#isHopeless(answer)) for (const item of some) this.#answered(item, false);
+        this.#resendLater(some.filter((item) => this.#unanswered.has(item)));
       });
   }
 
-  /** Resends until each item is confirmed. An answer can confirm only some, if a partition is unavailable. */
-  #acknowledge(part: Acknowledgement, done: Done): void {
-    const { lowWatermark = this.#lowWatermark, receipts = [], returned = [], partition } = part;
-    const request: AcknowledgeRequest = {
+  #resendLater(items: readonly Item[]): void {
+    if (items.length > 0 && this.#due.length === 0)
+      this.#ports.after(resendMs, () => this.#send(this.#due.splice(0)));
+    this.#due.push(...items);
+  }
+
+  #answered(item: Item, isConfirmed: boolean): void {
+    const sending = present(this.#unanswered.get(item), 'an item must have one open request');
+    this.#unanswered.delete(item);
+    sending.areConfirmed &&= isConfirmed;
+    sending.unanswered -= 1;
+    if (sending.unanswered === 0) sending.done?.(sending.areConfirmed);
+    this.release();
+  }
+
+  #requestFor(items: readonly Item[]): AcknowledgeRequest {
+    return {
       kind: 'acknowledge',
       session: this.id,
-      lowWatermark,
-      receipts,
-      returned,
-      partition,
+      lowWatermark: this.#lowWatermark,
+      receipts: items.filter((item) => 'tuple' in item),
+      returned: items.filter((item) => 'partition' in item),
     };
-    this.#ports.call(request, (answer) => {
-      if (answer.kind !== 'received') {
-        const pauseMs = retryPauseMs(answer);
-        if (pauseMs === undefined || this.#state === 'closing') done(false);
-        else this.#ports.after(pauseMs, () => this.#acknowledge(part, done));
-        return;
-      }
-      for (const receipt of answer.receipts) this.markReceived(receipt);
-      const rest = {
-        receipts: without(receipts, answer.receipts),
-        returned: without(returned, answer.returned),
-      };
-      if (rest.receipts.length + rest.returned.length === 0) done(true);
-      else this.#acknowledge(rest, done);
-    });
+  }
+
+  /** Whether resending cannot help. */
+  #isHopeless(answer: Answer): boolean {
+    if (this.#state === 'closing') return true;
+    if (!isFailure(answer)) return false;
+    const { definite, retryable } = errorRow(answer.reason);
+    return definite && !retryable;
   }
 }
 
-/** Divides items into lists that fit into a request. */
-function chunks<Item>(items: readonly Item[]): Item[][] {
-  return pack(items.map((item) => [item]));
-}
-
-/** Joins neighbouring groups into lists that fit into a request. */
-function pack<Item>(groups: readonly (readonly Item[])[]): Item[][] {
+/** Divides items into lists that fit into a request. Those of a take stay together if they can. */
+function inRequests(items: readonly Item[]): Item[][] {
   const lists: Item[][] = [];
-  for (const group of groups) {
+  for (const take of groupBy(items, ({ sequence }) => sequence).values()) {
     const last = lists.at(-1);
-    if (last !== undefined && last.length + group.length <= manyMax) last.push(...group);
-    else lists.push([...group]);
+    if (last !== undefined && last.length + take.length <= manyMax) last.push(...take);
+    else for (let at = 0; at < take.length; at += manyMax) lists.push(take.slice(at, at + manyMax));
   }
   return lists;
-}
-
-/** Compares by identity, because an answer reuses the objects of its request. */
-function without<Item>(sent: readonly Item[], confirmed: readonly Item[]): readonly Item[] {
-  if (confirmed.length === sent.length) return [];
-  const known = new Set(confirmed);
-  return sent.filter((item) => !known.has(item));
 }

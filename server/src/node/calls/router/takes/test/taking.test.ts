@@ -80,7 +80,7 @@ const offer = {
   kind: 'offer',
   operation: operation(),
   offer: 1,
-  rank: { makesRoom: false, alternative: 0, key: new Uint8Array(), writtenAtMs: 0, id: 0 },
+  rank: { alternative: 0, key: new Uint8Array(), writtenAtMs: 0, id: 0 },
   isByAge: true,
 } as const;
 
@@ -191,6 +191,21 @@ test('4.23 takes without a session share a session of the node, which the first 
     '4.19 the receipt is resent until it is confirmed',
   );
 });
+
+for (const reason of ['TOO_MANY_IN_FLIGHT', 'INTERNAL'] as const)
+  test(`receipts that fail with ${reason} are resent together`, (t) => {
+    const { bench, answers } = own({}, {}, {});
+    for (const [at, { message, to }] of bench.sent().entries()) {
+      bench.reply(message, to, { kind: 'result', result: handed });
+      const [answer] = answers[at] ?? [];
+      if (answer?.kind === 'found') answer.delivery?.delivered();
+      bench.clock.turn();
+      const receipt = bench.one('acknowledge');
+      bench.reply(receipt, receipt.to, { ...overloaded, reason });
+    }
+    bench.clock.advance(250);
+    t.is(bench.one('acknowledge').receipts.length, 3);
+  });
 
 test('a message has at most as many receipts as a leader accepts', (t) => {
   const { bench, answers } = own({ max: 600 }, { max: 600 });
