@@ -381,7 +381,7 @@ class Claim(Generic[T]):
                 if not has_warned:
                     log.warning("the results of tuple %d wait for room: %s", self.tuple_id, error)
                 has_warned = True
-            await self.extend(self._options.timeout.ToMilliseconds() / 1000 + _FULL_PAUSE_SECONDS)
+                self._stream.report(waiting_for_room=self._claim_token)
             await asyncio.sleep(_FULL_PAUSE_SECONDS)
 
     async def _commit_end(self, _result: Any, transaction: dict[str, Any]) -> None:

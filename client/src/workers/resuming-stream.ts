@@ -157,8 +157,10 @@ export class ResumingStream {
    */
   report(report: ReportInit, endsJob = false, onDelayed?: OpenReport['onDelayed']): Promise<void> {
     const id = this.#nextId++;
-    const { settle, commit, batchFailed } = report;
-    const bytes = WorkRequest.encode({ reports: [{ id, settle, commit, batchFailed }] });
+    const { settle, commit, batchFailed, waitingForRoom } = report;
+    const bytes = WorkRequest.encode({
+      reports: [{ id, settle, commit, batchFailed, waitingForRoom }],
+    });
     const first = commit?.changes?.[0]?.kind;
     if (bytes.length > reportBytesMax) throw tooLarge(bytes.length, reportBytesMax, 'bytes');
     if (typeof this.#state !== 'string') return Promise.reject(this.#state);

@@ -26,6 +26,8 @@ import type { WorkerOptions } from './worker-options.ts';
 const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'MEMORY_FULL']);
 /** Pause before a transaction without room is repeated, in ms. */
 const roomPollMs = 1_000;
+/** A job counts as waiting for room for this many ms after each rejection. Longer than the node counts it. */
+const noRoomMsMax = 5_000;
 /** Pause of a job that has had no room until its worker was closed, in ms. */
 const postponeMs = 5_000;
 /** Longest pause before a job is tried again whose tuples were claimed, in ms. */
@@ -81,7 +83,8 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   #steps: Set<Promise<unknown>> | undefined;
   #hasLeftSteps = false;
   #hasBatchFailed = false;
-  #hasWarned = false;
+  /** When it has last found no room, by the clock of `performance`. */
+  #noRoomMs: number | undefined;
 
   constructor(assignment: Assignment, tuple: unknown[], owner: JobOwner) {
     this.assignment = Object.assign({}, assignment, { stored: null });
@@ -91,6 +94,11 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
 
   get hasTimeout(): boolean {
     return this.#owner.options.claimTimeoutMs !== undefined;
+  }
+
+  /** If so, the node can give its slot to a deeper job (semantics 10.4). */
+  get waitsForRoom(): boolean {
+    return performance.now() - (this.#noRoomMs ?? Number.NEGATIVE_INFINITY) < noRoomMsMax;
   }
 
   settle(item: SettlementInit, options?: CallOptions): Promise<void> {
@@ -135,14 +143,14 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   }
 
   async whenRoom(call: () => Promise<unknown>): Promise<unknown> {
-    const { closing, options } = this.#owner;
+    const { closing, stream } = this.#owner;
     for (;;) {
       try {
         return await call();
       } catch (error) {
         if (closing.aborted || !this.#warnIfFull(TupletError.from(error))) throw error;
       }
-      await this.claim.extend((options.claimTimeoutMs ?? 0) + roomPollMs);
+      stream.report({ waitingForRoom: this.assignment.claim }).catch(ignore);
       await pause(roomPollMs, closing);
     }
   }
@@ -225,8 +233,8 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   #warnIfFull({ reason, message }: TupletError): boolean {
     if (!fullReasons.has(reason)) return false;
     const text = `the results of tuple ${this.claim.id} wait for room: ${message}`;
-    if (!this.#hasWarned) process.emitWarning(text, { type: 'TupletWarning' });
-    this.#hasWarned = true;
+    if (this.#noRoomMs === undefined) process.emitWarning(text, { type: 'TupletWarning' });
+    this.#noRoomMs = performance.now();
     return true;
   }
 }

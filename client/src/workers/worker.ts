@@ -261,12 +261,10 @@ export class StreamWorker implements Worker {
 
   /** Starts waiting handlers. */
   #next(): void {
-    const { concurrency = 1 } = this.#options;
     const { signal } = this.#closing;
     for (let run = this.#waiting.first(); run !== undefined; run = this.#waiting.first()) {
       const isUnwanted = signal.aborted || run.jobs.every(({ claim }) => claim.interruption);
-      if (!isUnwanted && (this.#running.size >= concurrency || this.#blockedMs >= blockedMsMax))
-        return;
+      if (!isUnwanted && (this.#blockedMs >= blockedMsMax || !this.#hasFreeSlot())) return;
       this.#waiting.shift();
       if (isUnwanted) for (const job of run.jobs) giveBack(job);
       else this.#start(run);
@@ -274,6 +272,16 @@ export class StreamWorker implements Worker {
     if (!signal.aborted || this.#running.size > 0) return;
     if (this.#host.workers.has(this)) setTimeout(this.#ended.resolve, closeMsMax).unref();
     else this.#ended.resolve();
+  }
+
+  /** Handlers that wait for room do not count, because the next job may be the one that makes it. */
+  #hasFreeSlot(): boolean {
+    let excess = this.#running.size - (this.#options.concurrency ?? 1);
+    for (const { jobs } of this.#running.keys()) {
+      if (excess < 0) break;
+      if (jobs.some((job) => job.waitsForRoom)) excess -= 1;
+    }
+    return excess < 0;
   }
 
   /** Starts a handler. If it blocks the event loop, the next one starts later. */

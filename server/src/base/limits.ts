@@ -241,8 +241,10 @@ assert(
  * so resending such calls can need more. They then wait until there is room (`LeaderChanges`).
  */
 export const openBytesMax: number = 128 * mebibyte;
-/** In a full space or node, a job can use one reserve, and the latest job of a blocked worker two (semantics 10.4). */
-export const reservesMax = 2;
+/** In a full space or node, even the deepest job can use fewer than so many reserves (semantics 10.4). */
+export const reservesMax = 3;
+/** The depth of a job is stored in a byte. */
+export const depthMax = 255;
 /** Approximate memory of a tuple without its content, in bytes. */
 export const tupleOverheadBytes = 140;
 /** Maximum number of changes of a transaction, and of tuples that a job waits for (semantics 5.6, 15.11). */

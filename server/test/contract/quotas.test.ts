@@ -82,7 +82,11 @@ test('in a full space, workers can return results, and tuples can be changed [10
   const results = [1, 2, 3].map((each) => ['done', each]);
   await (await space.claim(['job', 1])).complete(results);
   const claim = await space.claim(['job', 4]);
-  await isFull(t, claim.complete(results), /has 4 tuples, and 2 more would exceed twice its quota/);
+  await isFull(
+    t,
+    claim.complete(results),
+    /has 4 tuples, and 2 more would exceed its quota of 2 and the reserve/,
+  );
   t.false(claim.isSettled);
   await claim.release();
   await (await space.claim(['job', 4])).fail('no luck');
@@ -100,7 +104,8 @@ test('results cannot exceed twice the quota of bytes, and puts not the quota [10
   for (let job = 1; job <= 8; job += 1) await space.write(['job', job]);
   for (let job = 1; job <= 4; job += 1)
     await (await space.claim(['job', job])).complete([['done', large]]);
-  const told = /has \d+ bytes, and \d+ more would exceed twice its quota of 2000; take tuples, or/;
+  const told =
+    /has \d+ bytes, and \d+ more would exceed its quota of 2000 and the reserve for this job; take tuples, or/;
   const claim = await space.claim(['job', 5]);
   await isFull(t, claim.complete([['done', large]]), told);
   await isFull(t, space.put(['job', 6, large]), /would exceed its quota of 2000/);
@@ -109,8 +114,8 @@ test('results cannot exceed twice the quota of bytes, and puts not the quota [10
   await claim.complete([['done', large]]);
 });
 
-test('a worker keeps results that have no room, begins only one more job, and runs none twice [10.4]', async (t) => {
-  const { space } = await limited(t, { maxBytes: 2_000 });
+test('a worker keeps results that have no room, keeps the order, and runs no job twice [10.4]', async (t) => {
+  const { space, node } = await limited(t, { maxBytes: 2_000 });
   const large = 'x'.repeat(1_900);
   for (let job = 1; job <= 5; job += 1) await space.write(['job', job]);
   const runs: number[] = [];
@@ -127,11 +132,12 @@ test('a worker keeps results that have no room, begins only one more job, and ru
   t.teardown(() => worker.close());
   const count = (state: 'ready' | 'claimed'): Promise<number> =>
     space.count(['job', m.int], { states: [state] });
-  // The third job has to wait. The fourth one might have made room.
-  while (runs.length < 4) await count('ready');
-  t.deepEqual([await count('claimed'), await count('ready')], [2, 1]);
+  // The third job has to wait. The fourth one can begin before the worker knows that.
+  while (runs.length < 3) await count('ready');
+  await node.advance(3_000);
+  t.true((await count('ready')) >= 1);
   for (let job = 1; job <= 5; job += 1) await space.take(['job', m.string]);
-  t.deepEqual([runs.sort(), failures], [[1, 2, 3, 4, 5], []]);
+  t.deepEqual([runs, failures], [[1, 2, 3, 4, 5], []]);
 });
 
 for (const [first, second] of [
@@ -176,6 +182,47 @@ for (const concurrency of [1, 100])
     await worker.close();
     t.deepEqual([runs, await space.count(undefined)], [jobs, 0]);
   });
+
+test('a delivery restarts a worker whose handlers all wait for room [10.4]', async (t) => {
+  const { space, node } = await limited(t, { maxTuples: 10 });
+  await space.write(['stock', 0]);
+  await space.writeMany(Array.from({ length: 9 }, () => ['job', 'order']));
+  const worker = space.worker(['job', m.string], ([, stage], claim) =>
+    claim.complete((tx) => {
+      if (stage === 'order') for (let at = 0; at < 4; at += 1) tx.write(['job', 'parcel']);
+      else {
+        tx.increment(['stock', m.atLeast(1)], 1, -1, { wait: true });
+        // The last stage grows too.
+        tx.write(['done']);
+        tx.write(['done']);
+      }
+    }),
+  );
+  t.teardown(() => worker.close());
+  const waiting = (): Promise<number> => space.count(['job', 'parcel'], { states: ['waiting'] });
+  while ((await waiting()) < 12) await node.advance(10);
+  await space.increment(['stock', m.int], 1, 36);
+  for (let left = 72; left > 0; await node.advance(10))
+    left -= (await space.takeMany(['done'])).length;
+  t.is(await space.count(undefined), 1);
+});
+
+test('a worker drains a full space, although it writes its next jobs in a step [10.4]', async (t) => {
+  const { space, node } = await limited(t, { maxTuples: 6 });
+  await space.writeMany(Array.from({ length: 6 }, () => ['job', 'order']));
+  let parcels = 0;
+  const worker = space.worker(['job', m.string], async ([, stage], claim) => {
+    if (stage === 'parcel') parcels += 1;
+    else
+      await claim.transact('split', (tx) => {
+        for (let at = 0; at < 4; at += 1) tx.write(['job', 'parcel']);
+      });
+  });
+  t.teardown(() => worker.close());
+  while ((await space.count(undefined, { states: ['ready', 'claimed'] })) > 0)
+    await node.advance(10);
+  t.is(parcels, 24);
+});
 
 test('a quota of bytes counts no tuples that were taken [10.10]', async (t) => {
   const { space } = await limited(t, { maxBytes: 1_100 });

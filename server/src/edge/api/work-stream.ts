@@ -24,6 +24,7 @@ import {
   decodeOptions,
   decodeReport,
   decodeRunning,
+  decodeWaitingForRoom,
   encodeResponse,
 } from '../codecs/work-codec.ts';
 import { replyOverheadBytes } from '../limits/reply-budget.ts';
@@ -180,7 +181,8 @@ export class WorkStream {
     this.#checkRoom('waits', reports.length * itemBytes);
     for (const report of reports)
       try {
-        worker.report(decodeReport(report));
+        if (report.waitingForRoom === null) worker.report(decodeReport(report));
+        else worker.waitsForRoom(report.id, decodeWaitingForRoom(report));
       } catch (error) {
         // Without a reply, the worker would not notice that its job never ends.
         if (!isRejection(error) || report.id === 0) throw error;

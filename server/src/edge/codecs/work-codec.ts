@@ -80,6 +80,16 @@ export function decodeBegun(begun: contract.WorkRequest['begun']): readonly Clai
   return begun.map((claim) => claimKeyOf(claim, 'begun'));
 }
 
+export function decodeWaitingForRoom({
+  settle,
+  commit,
+  waitingForRoom,
+}: contract.Report): ClaimKey {
+  if (settle !== null || commit !== null)
+    reject('REQUEST_INVALID', 'waiting_for_room', 'not allowed together with `settle` or `commit`');
+  return claimKeyOf(waitingForRoom, 'waiting_for_room');
+}
+
 /** Throws RejectedError, unless the report can still end its job. */
 export function decodeReport(report: contract.Report): Report {
   const { id, settle, commit, batchFailed } = report.id === 0 ? withOwnMemory(report) : report;

@@ -7,6 +7,7 @@ import type { Mutate, Take } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import { describeRejection, type RequestRejection } from '../../../schema/rejections.ts';
 import { claimExists } from '../../partition/jobs/job-life.ts';
+import { reservesAt } from './depths.ts';
 import { type FieldUse, fieldMismatch } from './field-checks.ts';
 import {
   type Growth,
@@ -87,7 +88,7 @@ function lackOfRoomFor(context: LeaderContext, growth: Growth): RequestRejection
   if (full === undefined || growth.addedBytes === 0) return undefined;
   const bytes = memoryBytes(growth) + (full === 'disk' ? growth.fileBytes : 0);
   const usedBytes = ports.usedReserveBytes() + state.outbox.bytes + state.intents.bytes;
-  const leftBytes = growth.reserves * limits.workReserveBytes - usedBytes;
+  const leftBytes = reservesAt(growth.depth) * limits.workReserveBytes - usedBytes;
   return Number.isFinite(usedBytes) && bytes <= Math.max(0, leftBytes)
     ? undefined
     : lackOfRoom(context);
@@ -139,11 +140,11 @@ export function rejectionOfChange(
     rejection ??= rejectionOfGrowth(context, isShared ? merge(growth, { isShared }) : growth);
   }
   if (change.kind === 'commit' && change.parts.length > 1)
-    rejection ??= rejectionOfGrowth(context, growthOfParts(change));
+    rejection ??= rejectionOfGrowth(context, growthOfParts(context.state, change));
   if (change.kind === 'settle') {
     // The steps of lost claims are not stored, and their worker must not wait for room.
     const open = change.claims.filter((each) => claimExists(context.state, space, each));
-    rejection ??= rejectionOfGrowth(context, growthOfSettlements(space, open));
+    rejection ??= rejectionOfGrowth(context, growthOfSettlements(context.state, space, open));
   }
   return rejection ?? (operation?.kind === 'session' ? sessionBusy(context, operation) : undefined);
 }

@@ -1,7 +1,8 @@
 /** How much a change adds to a space, for quotas and full nodes (semantics 10.4, 10.10). */
+
 import { flatMap, merge } from '../../../base/collections.ts';
 import type { SpaceId } from '../../../base/ids.ts';
-import { reservesMax, tupleOverheadBytes } from '../../../base/limits.ts';
+import { depthMax, tupleOverheadBytes } from '../../../base/limits.ts';
 import type { CommitChange } from '../../../schema/gen/coordination.ts';
 import type { Intent, NewTuple, SettledClaim } from '../../../schema/gen/log.ts';
 import { removesTuple } from '../../partition/jobs/effects.ts';
@@ -9,6 +10,7 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import type { Footprint } from '../../partition/store/intents.ts';
 import { noRow } from '../../partition/store/rows.ts';
 import type { TupleStore, TupleUse } from '../../partition/store/tuple-store.ts';
+import { depthOfCommit, depthOfJob } from './depths.ts';
 
 export interface Growth {
   readonly space: SpaceId;
@@ -22,8 +24,8 @@ export interface Growth {
   readonly fileBytes: number;
   /** Number of tuples that count towards the rate of writes. */
   readonly writes: number;
-  /** How many reserves it can use if there is no room: see `reservesFor`. With any, it also ignores the write rate. */
-  readonly reserves: number;
+  /** The depth of the job that it completes or continues, which lets it use reserves. Undefined for new work. */
+  readonly depth: number | undefined;
   /** Whether it is a copy, to which quotas do not apply. */
   readonly isCopy?: boolean;
   /** Whether it is one of several parts, whose home has checked the rate of writes for all of them. */
@@ -39,15 +41,6 @@ export function memoryBytes({ tuples, bytes }: Growth): number {
   return tuples * tupleOverheadBytes + bytes;
 }
 
-/**
- * Producers get no reserve, and jobs get one. The latest job of a blocked worker gets two, so that the worker does not
- * wait for room that only it can free.
- */
-export function reservesFor({ parts, canUseSecondReserve }: CommitChange): number {
-  if (canUseSecondReserve) return reservesMax;
-  return parts.some(({ changes }) => changes.some(({ action }) => action.kind === 'claim')) ? 1 : 0;
-}
-
 export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Growth {
   const bytes = tuples.reduce((sum, tuple) => sum + tuple.bytes.length, 0);
   const isCopy = tuples.some(({ original }) => original !== undefined);
@@ -58,7 +51,7 @@ export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Gro
     addedBytes: bytes,
     fileBytes: 0,
     writes: tuples.length,
-    reserves: 0,
+    depth: undefined,
     isCopy,
   };
 }
@@ -67,7 +60,7 @@ export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Gro
  * The growth of a whole transaction, which its home checks once. If each part checked the write rate, the earlier parts
  * could use it up. The size is known only for a write of several tuples.
  */
-export function growthOfParts(commit: CommitChange): Growth {
+export function growthOfParts(state: Pick<PartitionState, 'tuples'>, commit: CommitChange): Growth {
   const { space, parts, isBatch } = commit;
   const actions = flatMap(parts, ({ changes }) => changes.map(({ action }) => action));
   const tuples = flatMap(actions, (action) => ('tuple' in action ? action.tuple : []));
@@ -75,18 +68,24 @@ export function growthOfParts(commit: CommitChange): Growth {
   return merge(growthOfWrites(space, isBatch ? tuples : []), {
     addedBytes: 0,
     writes: tuples.length + guarded.length,
-    reserves: reservesFor(commit),
+    depth: depthOfCommit(state, commit),
   });
 }
 
-export function growthOfSettlements(space: SpaceId, claims: readonly SettledClaim[]): Growth {
+export function growthOfSettlements(
+  state: Pick<PartitionState, 'tuples'>,
+  space: SpaceId,
+  claims: readonly SettledClaim[],
+): Growth {
   let bytes = 0;
-  for (const { settlement } of claims) {
+  let depth = depthMax;
+  for (const { tuple, settlement } of claims) {
+    depth = Math.min(depth, depthOfJob(state, tuple));
     if (settlement.kind === 'step') bytes += settlement.result?.length ?? 0;
     if (settlement.kind === 'wait')
       bytes += (settlement.need?.template.length ?? 0) * (1 + settlement.partitions.length);
   }
-  return { space, tuples: 0, bytes, addedBytes: bytes, fileBytes: 0, writes: 0, reserves: 1 };
+  return { space, tuples: 0, bytes, addedBytes: bytes, fileBytes: 0, writes: 0, depth };
 }
 
 /** What an intent does to the size of its space. */
@@ -143,9 +142,9 @@ export function quotaUse(
 export function growthOfEffects(
   { tuples: store }: Pick<PartitionState, 'tuples'>,
   { space, effects }: Footprint,
-  reserves: number,
+  depth: number | undefined,
 ): Growth {
-  const growth = { space, tuples: 0, bytes: 0, addedBytes: 0, fileBytes: 0, writes: 0, reserves };
+  const growth = { space, tuples: 0, bytes: 0, addedBytes: 0, fileBytes: 0, writes: 0, depth };
   for (const { kind, tuple, contents, step, completes } of effects) {
     const row = tuple === undefined ? noRow : store.rowOf(tuple);
     if (contents !== undefined) growth.writes += 1;

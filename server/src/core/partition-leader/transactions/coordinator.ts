@@ -6,6 +6,7 @@
  *            │                    │ busy, moved, no room, silent or wounded: ABORT, and perhaps another attempt
  *            └─ no others: COMMIT at once
  */
+
 import { flatMap, merge } from '../../../base/collections.ts';
 import { groupBy } from '../../../base/group-by.ts';
 import type { PartitionId } from '../../../base/ids.ts';
@@ -24,7 +25,8 @@ import { storedOutcome } from '../../partition/apply.ts';
 import { partWork } from '../../partition/entry-work.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { nameOf } from '../../partition/store/intents.ts';
-import { growthOfEffects, reservesFor } from '../context/growth.ts';
+import { depthOfCommit, withDepths } from '../context/depths.ts';
+import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
 import { ageOfNow, type ChangeProposer, type SentChange } from '../tuples/change-proposer.ts';
@@ -111,7 +113,10 @@ export class Coordinator {
   begin(sent: SentChange, asked: CommitChange): void {
     const change = sent.failure
       ? merge(asked, { parts: asked.parts.map((part) => merge(part, { changes: [] })) })
-      : numberWrites(this.#context, withoutOtherHolders(this.#context, asked));
+      : withDepths(
+          this.#context,
+          numberWrites(this.#context, withoutOtherHolders(this.#context, asked)),
+        );
     const { space, parts } = change;
     // The low digits keep the order of commits that were wounded in the same ms.
     const age = Math.min(change.age, (sent.age ?? change.age) + (change.age % agesPerMs));
@@ -136,7 +141,7 @@ export class Coordinator {
       changes,
       reads,
       place: change.place,
-      reserves: reservesFor(change),
+      depth: depthOfCommit(this.#context.state, change),
       isPart,
       sent,
       freed,
@@ -212,7 +217,7 @@ export class Coordinator {
       return;
     }
     const { partition: home, leadership, nowMs } = this.#context;
-    const { space, age, reserves } = attempt.own;
+    const { space, age, depth } = attempt.own;
     const { sent } = attempt;
     const { layout } = sent.message;
     if (attempt.prepared === undefined) {
@@ -238,7 +243,7 @@ export class Coordinator {
         age,
         space,
         part,
-        reserves,
+        depth,
         layout,
         place: attempt.change.place,
         isBatch: attempt.change.isBatch,
@@ -345,7 +350,7 @@ export class Coordinator {
   ): RequestRejection | undefined {
     if (batch !== undefined || (net.tuples <= 0 && net.bytes <= 0)) return undefined;
     const { state, ports } = this.#context;
-    const growth = growthOfEffects(state, footprint, own.reserves);
+    const growth = growthOfEffects(state, footprint, own.depth);
     const [tuples, bytes] = [growth.tuples + net.tuples, growth.bytes + net.bytes];
     return ports.overQuota(
       merge(growth, { tuples, bytes, writes: 1, isPart: true, isAdmitted: true }),

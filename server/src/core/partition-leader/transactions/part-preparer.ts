@@ -53,7 +53,7 @@ export interface PartRequest extends Pick<RequestedPart, 'changes' | 'reads'> {
   /** Set if the transaction has waited. */
   readonly place: Place | undefined;
   /** See Prepare. */
-  readonly reserves: number;
+  readonly depth: number | undefined;
   /** Whether the transaction has other parts. */
   readonly isPart: boolean;
   /** In the home: the call. It counts towards the memory of waiting requests. */
@@ -215,10 +215,10 @@ export class PartPreparer {
   }
 
   #checkGrowth(
-    { reserves, isPart, freed }: PartRequest,
+    { depth, isPart, freed }: PartRequest,
     footprint: Footprint,
   ): RequestRejection | undefined {
-    const growth = growthOfEffects(this.#context.state, footprint, reserves);
+    const growth = growthOfEffects(this.#context.state, footprint, depth);
     return rejectionOfGrowth(this.#context, merge(growth, { isPart }), freed);
   }
 

@@ -78,7 +78,7 @@ export class Participant {
   /** Only the home passes `freed`: see PartRequest. */
   prepare(message: Prepare, freed?: PartRequest['freed']): void {
     const { state, nowMs, ports } = this.#context;
-    const { attempt, age, space, part, reserves, layout = 0 } = message;
+    const { attempt, age, space, part, depth, layout = 0 } = message;
     const known = this.#preparing.get(nameOf(attempt));
     if (known !== undefined) known.heardAtMs = nowMs;
     // Ignore a duplicate. Without room, ignore the request too: the home will resend it.
@@ -99,7 +99,7 @@ export class Participant {
         changes,
         reads,
         place: message.place,
-        reserves,
+        depth,
         isPart: true,
         freed,
         missing,

@@ -455,7 +455,7 @@ export class TransactionReads {
       return;
     }
     const search = new TakeSearch(this.#context, query, {
-      filter: (row) => isUnchanged(row) && !finder.isLeftToWorkers(row, query),
+      filter: (row) => isUnchanged(row) && !finder.excludes(row, query),
       choose: (known) => choose(finder.knowing(known)),
     });
     const done = (): void => {
@@ -579,7 +579,6 @@ export class TransactionReads {
       if (typeof seen === 'number') return rankOf(this.#context, query, tuples.idOf(seen));
       const { row } = seen;
       return {
-        makesRoom: false,
         alternative: alternativeOf(seen, query, view),
         key: keyOf(0),
         writtenAtMs:

@@ -6,17 +6,16 @@ import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import { rowContentBytes } from '../../partition/jobs/described.ts';
 import { isLeftToWorkers } from '../../partition/jobs/job-life.ts';
+import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { awaitClient } from '../context/park-call.ts';
 import { QueueWalk } from '../search/queues/queue-walk.ts';
-import { type KnownMatches, listed, type RowFilter, Walk } from '../search/walk.ts';
+import type { KnownMatches, RowFilter, Walk } from '../search/walk.ts';
 import { type Fit, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
 import type { IsAhead } from '../wait-queue/reservations.ts';
 import { earlierIntent } from './earlier-intents.ts';
 
-/** `newest` looks at so many tuples, because no index helps it. About as many as a worker can claim. */
-const newestRowsMax = 4_096;
 /**
  * A take without a wait waits up to this many ms for the receipt of a job that holds others back. Its client
  * may have got that job just now, and the job is gone as soon as the receipt arrives.
@@ -72,8 +71,7 @@ export function judgeForTake(
   const { state, queues, waitQueue } = context;
   const { lane } = waiter;
   if (!state.tuples.rows.visible(row, state.timestampMs)) return 'none';
-  const job = state.jobs.get(row);
-  if (job !== undefined && isLeftToWorkers(job, waiter.query.claim)) return 'none';
+  if (excludes(state, row, waiter.query)) return 'none';
   if (queues.isHeldBack(row)) {
     // Its definition can be newer than the lane.
     if (lane !== undefined) waitQueue.followQueues(lane);
@@ -86,6 +84,16 @@ export function judgeForTake(
   if (earlier === undefined || tuple < earlier.fromId) return 'fits';
   context.locks.releaseAfter(earlier.intent, tuple);
   return 'busy';
+}
+
+function excludes(
+  { jobs, tuples }: PartitionState,
+  row: Row,
+  { claim, deeperThan }: Query,
+): boolean {
+  if (deeperThan !== undefined && tuples.rows.depth(row) <= deeperThan) return true;
+  const job = jobs.get(row);
+  return job !== undefined && isLeftToWorkers(job, claim);
 }
 
 /** A tuple that would expire before a new entry is applied counts as locked. */
@@ -162,10 +170,9 @@ export class FreeMatchFinder {
     return false;
   }
 
-  /** Whether a take must leave a job to other workers: see `isLeftToWorkers`. */
-  isLeftToWorkers(row: Row, { claim }: Query): boolean {
-    const job = this.#context.state.jobs.get(row);
-    return job !== undefined && isLeftToWorkers(job, claim);
+  /** Whether a take cannot get a tuple, even if that matches and is free. */
+  excludes(row: Row, query: Query): boolean {
+    return excludes(this.#context.state, row, query);
   }
 
   /**
@@ -220,16 +227,15 @@ export class FreeMatchFinder {
   /** Finds the matches by age or in the query's order, without priorities, fairness and preferred alternatives. */
   #first(
     query: Query,
-    filter?: RowFilter,
-    better: readonly TupleId[] = [],
-    matches?: Walk,
+    filter: RowFilter | undefined,
+    better: readonly TupleId[],
   ): FreeMatches | undefined {
     const { queues, matcher } = this.#context;
     const plan = queues.plan(query.space, query.template);
     const isPending = plan?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
     // A partial queue admits only its oldest jobs, and the first one in the order can be any.
     if (isPending && query.order !== undefined) return { ...nothing, isPending };
-    const walk = matches ?? this.#known?.walk(query.template) ?? matcher.walk(query);
+    const walk = this.#known?.walk(query.template) ?? matcher.walk(query);
     const found = this.#collect(query, walk, filter, better);
     return isPending && found !== undefined && !found.isFull ? { ...found, isPending } : found;
   }
@@ -254,7 +260,7 @@ export class FreeMatchFinder {
     const passes = (row: Row): boolean => {
       if (filter?.(row) === false || betterRows?.has(row)) return false;
       if (!this.isUnlocked(row, timestampMs)) locked.push(row);
-      else if (this.isLeftToWorkers(row, query) || this.isPromised(row)) return false;
+      else if (this.excludes(row, query) || this.isPromised(row)) return false;
       else if (this.#taker.isLastSearch || queues.admits(row)) return true;
       else hasHeldBack = true;
       return false;
@@ -319,31 +325,5 @@ export class FreeMatchFinder {
       } else if (walk.isCut) return undefined;
     }
     return count >= lacking ? hidden : 0;
-  }
-
-  /** Finds the newest unlocked matches. Undefined if there are too few. */
-  newest(query: Query): readonly TupleId[] | undefined {
-    const { state } = this.#context;
-    const { rows } = state.tuples;
-    let next = state.tuples.list(query.space)?.youngest ?? noRow;
-    const walk: Walk = new Walk(state.tuples, query.template, {
-      index: '',
-      next: () => {
-        const row = next;
-        if (row === noRow || walk.looked === newestRowsMax) return noRow;
-        next = rows.previous(row);
-        return row;
-      },
-    });
-    const found: Row[] = [];
-    while (found.length < query.max) {
-      const row = walk.next((each) => rows.isReady(each) && this.isFree(each));
-      if (row === noRow) break;
-      found.push(row);
-    }
-    // The usual search knows how many fit into an answer.
-    const matches = new Walk(state.tuples, undefined, listed(found.reverse()));
-    const fitting = this.#first(query, undefined, [], matches);
-    return fitting?.isEnough === true ? fitting.tuples : undefined;
   }
 }

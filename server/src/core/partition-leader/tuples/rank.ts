@@ -8,7 +8,7 @@ import type { LeaderContext } from '../context/leader-context.ts';
 /** Call it before the offer locks the tuple, because that adds to the load of its key. */
 export function rankOf(
   { state, queues }: LeaderContext,
-  { template, order, needsRoom }: Query,
+  { template, order }: Query,
   tuple: TupleId,
 ): Rank {
   const { tuples } = state;
@@ -18,7 +18,6 @@ export function rankOf(
   const alternative = ranked?.findIndex((each) => tuples.matches(row, each)) ?? 0;
   const fairKey = order === undefined ? queues.fairKey(row) : undefined;
   return {
-    makesRoom: needsRoom?.slots.includes(slot) ?? false,
     alternative: Math.max(0, alternative),
     key: order === undefined ? keyOf(queues.priority(row)) : tuples.positionOf(row, order).key,
     turn: fairKey && {

@@ -213,7 +213,7 @@ export class Takes implements Service<WaitingTake> {
     if (this.#canHand(waiter)) return waiter.tuples;
     const hasLapsed = waiter.state === 'paused' && waiter.tuples.length > 0;
     const found = hasLapsed ? this.#finderFor(waiter).free(waiter.query) : undefined;
-    return found?.isEnough ? this.#choose(waiter.query, found) : noTuples;
+    return found?.isEnough ? found.tuples : noTuples;
   }
 
   /** Whether the tuples of an offer are still free for this take, even if the offer has expired. */
@@ -336,6 +336,7 @@ export class Takes implements Service<WaitingTake> {
       !(waiter instanceof WaitingTake) ||
       !waiter.isDirect ||
       waiter.query.min > 1 ||
+      waiter.query.deeperThan !== undefined ||
       waiter.isDue
     )
       return undefined;
@@ -428,7 +429,7 @@ export class Takes implements Service<WaitingTake> {
     // Semantics 3.34: a take that neither waits nor claims must not miss the jobs of an index that is being built.
     const mayMiss = found.isPending && waiter.hadNoWait && query.claim === undefined;
     if (found.isEnough && !mayMiss) {
-      this.#give(waiter, this.#choose(query, found));
+      this.#give(waiter, found.tuples);
       return;
     }
     this.#enter(waiter, 'waiting');
@@ -438,11 +439,6 @@ export class Takes implements Service<WaitingTake> {
     if (found.isPending) this.#awaitQueues(waiter);
     else if (!this.#awaitsReservation(waiter, found.hidden)) this.#pass(waiter);
     this.#sayEmpty(waiter, found);
-  }
-
-  /** A worker whose results wait for room gets the newest matches. The oldest would only cause more results. */
-  #choose(query: Query, found: FreeMatches): readonly TupleId[] {
-    return (query.needsRoom && this.#finder.newest(query)) ?? found.tuples;
   }
 
   /**
@@ -475,7 +471,7 @@ export class Takes implements Service<WaitingTake> {
     const openings = queues.openingsFor(query.space, query.template);
     this.#enter(waiter, 'paused');
     const search = new TakeSearch(this.#context, query, {
-      filter: (row) => !this.#finder.isLeftToWorkers(row, query),
+      filter: (row) => !this.#finder.excludes(row, query),
       choose: (known) => this.#finderFor(waiter).knowing(known).free(query),
     });
     waiter.search = search;
@@ -685,8 +681,8 @@ function aheadOf({ serial }: WaitingTake): IsAhead {
   return (reservation) => reservation.waiter !== undefined || reservation.serial < serial;
 }
 
-function laneKeyOf({ space, min, claim, template }: Query): string | undefined {
+function laneKeyOf({ space, min, claim, deeperThan, template }: Query): string | undefined {
   const { bytes, start, end } = template;
   if (end - start > sharedTemplateBytesMax) return undefined;
-  return `${space} ${min} ${claim?.canEnd} ${toByteString(bytes.subarray(start, end))}`;
+  return `${space} ${min} ${claim?.canEnd} ${deeperThan} ${toByteString(bytes.subarray(start, end))}`;
 }

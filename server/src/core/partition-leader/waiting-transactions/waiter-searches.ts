@@ -60,7 +60,7 @@ export class WaiterSearches {
     }
     const openings = queues.openingsFor(query.space, query.template);
     const search = new TakeSearch(this.#context, query, {
-      filter: (row) => !finder.isLeftToWorkers(row, query),
+      filter: (row) => !finder.excludes(row, query),
       choose: (known) => finder.knowing(known).free(query),
     });
     this.#continue(waiter, search, () => {

@@ -340,6 +340,7 @@ export function decodeEvent(record: Uint8Array): SpaceEvent {
       job: dueMs === 0 ? undefined : { ...noJob, dueMs: dueMs as TimestampMs },
       trace: undefined,
       originalId: undefined,
+      depth: undefined,
     },
     old: replaced
       ? {

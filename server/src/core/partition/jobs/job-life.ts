@@ -73,8 +73,13 @@ function change({ jobs }: Pick<JobParts, 'jobs'>, row: Row, parts: Partial<Job>)
 
 // Before a claim.
 
-/** Remembers the schedule or the trace that a new tuple comes from. */
-export function keepOrigin(state: JobParts, id: TupleId, { schedule, trace }: NewTuple): void {
+/** Remembers the schedule or the trace that a new tuple comes from, and its depth. */
+export function keepOrigin(
+  state: JobParts,
+  id: TupleId,
+  { schedule, trace, depth }: NewTuple,
+): void {
+  if (depth !== undefined) state.tuples.rows.setDepth(state.tuples.rowOf(id), depth);
   if (schedule !== undefined) change(state, state.tuples.rowOf(id), { origin: { schedule } });
   else if (trace !== undefined && state.jobs.hasRoomForTrace)
     change(state, state.tuples.rowOf(id), { origin: { trace } });

@@ -48,6 +48,8 @@ export interface AssignedJob {
   timeoutAtMs: number;
   /** The timeout pauses until then, because a report of the job waits for room. */
   roomDueMs: number;
+  /** The last pause before such a report was sent again. 0 if there was none. */
+  fullPauseMs: number;
   /** While the timeout pauses: when the claim was last extended. */
   extendedMs: number | undefined;
 }
@@ -62,8 +64,10 @@ export class AssignedJobs {
   readonly #byClaim = new Map<string, AssignedJob>();
   /** How many slots have a job in each state. */
   readonly #slots: Record<JobState, number> = { running: 0, reported: 0, blocked: 0 };
-  /** How many slots have ended: so far, when the last take began, and when the last take beyond the concurrency began. */
-  readonly #ended = { now: 0, atTake: 0, atSpare: -1 };
+  /** How many blocked jobs have each depth. */
+  readonly #blockedDepths = new Map<number, number>();
+  /** As of the last tick: the slots whose handlers wait for room for a step, and the greatest depth of their jobs. */
+  #inSteps = { slots: 0, depth: 0 };
   #watchAfterMs = watchAfterMs;
 
   constructor(context: WorkerContext) {
@@ -74,35 +78,39 @@ export class AssignedJobs {
     return this.#byTuple.size + this.#byClaim.size;
   }
 
-  /** How many more jobs, or batches, the worker can get. */
+  /** How many more jobs, or batches, the worker can get. See also `deeperThan`. */
   get free(): number {
     const { concurrency, claim } = this.#context.options;
     const fitting = Math.floor((workerJobsMax - this.count) / (claim.batch ?? 1));
-    const free = concurrency - this.#used;
-    // Semantics 10.4: one more job can run, because it may make room. Each end allows another try, because its results
-    // may be the jobs that make room.
-    const isSpareFree = this.#ended.atSpare < this.#ended.now;
-    const handlers = this.#slots.running + this.busyHandlers;
-    const hasSpare = this.lacksRoom && isSpareFree && handlers < concurrency;
-    return Math.min(Math.max(free, Number(hasSpare)), fitting);
+    const used = this.deeperThan === undefined ? this.#used : this.#active;
+    return Math.max(0, Math.min(concurrency - used, fitting));
   }
 
-  /** Whether the results of a job wait for room. */
-  get lacksRoom(): boolean {
-    return this.#slots.blocked > 0;
+  /**
+   * Semantics 10.4: if jobs without room fill the worker, deeper jobs can use their slots, because only those can make
+   * room. Undefined if the worker can get any job.
+   */
+  get deeperThan(): number | undefined {
+    const { slots, depth } = this.#inSteps;
+    if (this.#slots.blocked + slots === 0 || this.#used < this.#context.options.concurrency)
+      return undefined;
+    return Math.max(depth, ...this.#blockedDepths.keys());
+  }
+
+  /** The used slots, without those that only wait for room. */
+  get #active(): number {
+    const { running, reported, blocked } = this.#slots;
+    return (
+      Math.max(0, running - this.#inSteps.slots) + Math.max(this.busyHandlers - blocked, reported)
+    );
   }
 
   /** While there is room, the next job is claimed together with the end of the last one. */
   get #used(): number {
     const { running, reported, blocked } = this.#slots;
-    const ahead = this.lacksRoom ? 0 : 2 * this.#context.options.concurrency + unsettledSlack;
+    const ahead = blocked > 0 ? 0 : 2 * this.#context.options.concurrency + unsettledSlack;
     // A busy handler can be one that waits for the end of its job.
     return running + Math.max(this.busyHandlers, blocked + Math.max(0, reported - ahead));
-  }
-
-  /** Call it when a take for the worker begins. */
-  takeBegins(): void {
-    this.#ended.atTake = this.#ended.now;
   }
 
   all(): Iterable<AssignedJob> {
@@ -120,8 +128,6 @@ export class AssignedJobs {
     const { nowMs, options } = this.#context;
     const counts = { running: 0, reported: 0, blocked: 0 };
     const slot: WorkerSlot = { counts, hasFailed: false };
-    if (this.lacksRoom && this.#used >= options.concurrency)
-      this.#ended.atSpare = this.#ended.atTake;
     for (const assignment of assignments) {
       const job: AssignedJob = {
         assignment,
@@ -132,6 +138,7 @@ export class AssignedJobs {
         watch: nowMs + this.#watchAfterMs,
         timeoutAtMs: nowMs + (options.claim.timeoutMs ?? Infinity) - options.batchWaitMs,
         roomDueMs: 0,
+        fullPauseMs: 0,
         // The claim of a new job includes the whole wait for its batch. That pause ends now.
         extendedMs: ping !== undefined && options.batchWaitMs > 0 ? -Infinity : undefined,
       };
@@ -165,9 +172,9 @@ export class AssignedJobs {
     else this.#byClaim.delete(claimName(job.assignment));
     this.#count(job, -1);
     job.state = 'removed';
-    const { running, reported, blocked } = job.slot.counts;
-    if (running + reported + blocked === 0) this.#ended.now += 1;
     if (typeof job.watch !== 'number') job.watch();
+    // Without jobs, there are no more ticks.
+    if (this.count === 0) this.#inSteps = { slots: 0, depth: 0 };
     return true;
   }
 
@@ -185,8 +192,19 @@ export class AssignedJobs {
     this.#watchAfterMs = Math.max(fitting, this.#watchAfterMs / 2);
   }
 
-  /** Begins the watches that are due. */
   tick(): void {
+    const { nowMs } = this.#context;
+    const inSteps = [...this.all()].filter(
+      (job) => job.state === 'running' && job.roomDueMs > nowMs,
+    );
+    this.#inSteps = {
+      slots: new Set(inSteps.map(({ slot }) => slot)).size,
+      depth: inSteps.reduce((max, { assignment }) => Math.max(max, assignment.depth ?? 0), 0),
+    };
+    this.#beginWatches();
+  }
+
+  #beginWatches(): void {
     const { nowMs } = this.#context;
     let left = watchesPerTickMax;
     for (const job of this.all()) {
@@ -206,11 +224,15 @@ export class AssignedJobs {
     for (const { watch } of this.all()) if (typeof watch !== 'number') watch();
   }
 
-  #count({ slot: { counts }, state }: AssignedJob, by: 1 | -1): void {
+  #count({ assignment: { depth = 0 }, slot: { counts }, state }: AssignedJob, by: 1 | -1): void {
     if (state === 'removed') return;
     this.#slots[state] -= Math.sign(counts[state]);
     counts[state] += by;
     this.#slots[state] += Math.sign(counts[state]);
+    if (state !== 'blocked') return;
+    const count = (this.#blockedDepths.get(depth) ?? 0) + by;
+    if (count > 0) this.#blockedDepths.set(depth, count);
+    else this.#blockedDepths.delete(depth);
   }
 }
 

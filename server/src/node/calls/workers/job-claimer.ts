@@ -7,7 +7,6 @@ import type { Cancel } from '../../../base/environment.ts';
 import { originOf, type PartitionId } from '../../../base/ids.ts';
 import { ageOf } from '../../../core/partition/tuples/write.ts';
 import { type Failure, isFailure } from '../../../schema/failure.ts';
-import type { BlockedResults } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { type Answer, retryPauseMs } from '../router/context/request.ts';
@@ -27,9 +26,8 @@ const lateMs = 1_000;
 interface ClaimerHost {
   /** How many more jobs, or batches, the worker can run. */
   free(): number;
-  /** Undefined unless the results of a job wait for room. */
-  needsRoom(): BlockedResults | undefined;
-  takeBegins(): void;
+  /** Set if the worker can only get jobs with a greater depth. */
+  deeperThan(): number | undefined;
   /** Gives the worker a job, or a batch. */
   assign(jobs: readonly ClaimedJob[]): void;
   /** Returns jobs to the space that the worker will not get. */
@@ -42,8 +40,7 @@ type Source =
   | {
       readonly kind: 'everywhere';
       readonly partitionCount: number;
-      /** Set if results wait for room. The take then gets the jobs that make some. */
-      readonly needsRoom: BlockedResults | undefined;
+      readonly deeperThan: number | undefined;
     }
   /** In one partition that had more jobs than the last take could get. It does not wait. */
   | { readonly kind: 'backlog'; readonly partition: PartitionId }
@@ -101,12 +98,11 @@ export class JobClaimer {
 
   /** Begins takes for the free slots. */
   fetch(): void {
-    // Once there is room, these takes must not get the newest jobs, or wait for every partition.
-    for (const take of this.#takes)
-      if (roomNeededBy(take.source) && !this.#host.needsRoom()) take.cancel();
+    const deeperThan = this.#host.deeperThan();
+    for (const take of this.#takes) if (depthBoundOf(take.source) !== deeperThan) take.cancel();
     if (this.#isBackingOff || this.#beginStandbyTakes()) return;
     // The slots of takes on standby must not stay empty while another partition has jobs.
-    if (this.#freeBeside(this.#standing) <= 0 || this.#host.needsRoom())
+    if (this.#freeBeside(this.#standing) <= 0 || deeperThan !== undefined)
       for (const take of this.#standing) take.cancel();
     while (this.#takes.size < takesMax) {
       const free = this.#freeBeside(this.#standing, this.#takes);
@@ -142,7 +138,7 @@ export class JobClaimer {
   /** X7: while no partition has a backlog, begins the missing takes on standby. Returns whether each partition has one. */
   #beginStandbyTakes(): boolean {
     const isPlain = this.#isByAge && this.#context.options.claim.batch === undefined;
-    if (!isPlain || !this.#backlogs.isEmpty || this.#host.needsRoom()) return false;
+    if (!isPlain || !this.#backlogs.isEmpty || this.#host.deeperThan() !== undefined) return false;
     const partitions = this.#partitions;
     const free = this.#freeBeside(this.#standing, this.#takes);
     const missing = partitions.length > 1 && this.#standby.missing(partitions, free);
@@ -159,12 +155,12 @@ export class JobClaimer {
   #nextSource(): Source {
     const partitionCount = this.#partitions.length;
     // The jobs that make room can be in any partition.
-    const needsRoom = this.#host.needsRoom();
-    if (partitionCount > 1 && !needsRoom) {
+    const deeperThan = this.#host.deeperThan();
+    if (partitionCount > 1 && deeperThan === undefined) {
       const partition = this.#backlogs.next(partitionCount, this.#context.nowMs);
       if (partition !== undefined) return { kind: 'backlog', partition };
     }
-    return { kind: 'everywhere', partitionCount, needsRoom };
+    return { kind: 'everywhere', partitionCount, deeperThan };
   }
 
   /** Whether no other take can begin beside it. Several would share the jobs of a batch, or multiply the offers. */
@@ -195,7 +191,6 @@ export class JobClaimer {
     const { options, ports } = this.#context;
     const { space, template, claim } = options;
     const waitMs = this.#waitMsIn(source);
-    this.#host.takeBegins();
     const operation = this.#sessions.beginTake();
     const cancelTimer =
       waitMs < Infinity
@@ -212,7 +207,7 @@ export class JobClaimer {
         min: 1,
         claim,
         partition: partitionOf(source),
-        needsRoom: roomNeededBy(source),
+        deeperThan: depthBoundOf(source),
       },
       (answer) => {
         cancelTimer?.();
@@ -266,15 +261,15 @@ export class JobClaimer {
     const isEmptied = tuples.length < take.max;
     this.#hasOneBacklog = !isEmptied && source.kind === 'everywhere' && source.partitionCount === 1;
     this.#backlogs.served(partition, ageOf(last), isEmptied);
-    if (backlogs !== undefined) {
+    if (backlogs !== undefined && depthBoundOf(source) === undefined) {
       this.#isByAge = backlogs !== 'ranked';
       this.#backlogs.refreshed(backlogs === 'ranked' ? [] : backlogs, this.#context.nowMs);
     }
     const jobs = tuples.map((stored): ClaimedJob => {
       return { tuple: stored.id, revision: stored.revision, session, sequence, stored };
     });
-    // Semantics 10.4: results now wait for room, so return these jobs. The next take prefers jobs that make room.
-    if (this.#host.needsRoom() && !roomNeededBy(source)) this.#host.release(jobs);
+    // Results have run out of room meanwhile, and these jobs may not make any.
+    if ((depthBoundOf(source) ?? -1) < (this.#host.deeperThan() ?? -1)) this.#host.release(jobs);
     else if (this.#context.options.claim.batch !== undefined) this.#collect(jobs);
     else {
       this.#host.release(jobs.splice(this.#host.free()));
@@ -336,6 +331,6 @@ function partitionOf(source: Source): PartitionId | undefined {
   return source.kind === 'everywhere' ? undefined : source.partition;
 }
 
-function roomNeededBy(source: Source): BlockedResults | undefined {
-  return source.kind === 'everywhere' ? source.needsRoom : undefined;
+function depthBoundOf(source: Source): number | undefined {
+  return source.kind === 'everywhere' ? source.deeperThan : undefined;
 }

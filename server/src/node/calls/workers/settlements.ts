@@ -6,7 +6,6 @@ import { groupBy } from '../../../base/group-by.ts';
 import { originOf } from '../../../base/ids.ts';
 import { batchShrinking } from '../../../core/partition/jobs/job-life.ts';
 import { claimLost, type Failure, isFailure } from '../../../schema/failure.ts';
-import type { BlockedResults } from '../../../schema/gen/coordination.ts';
 import type { ClaimKey } from '../../../schema/gen/log.ts';
 import { storedRequestId } from '../router/context/digest.ts';
 import {
@@ -15,7 +14,6 @@ import {
   type Identity,
   type Request,
   type RequestedTransaction,
-  type RequestedTuple,
   retryPauseMs,
   type SettleItem,
   type SpaceRef,
@@ -42,7 +40,8 @@ const openReasons: ReadonlySet<string> = new Set([
   'KEY_EXISTS',
   'TUPLE_BUSY',
 ]);
-/** Pause before such results are sent again, in ms. */
+/** The first pause before such results are sent again, and the longest, in ms. Each is twice as long as the last. */
+const fullPauseMsMin = 125;
 const fullPauseMs = 1_000;
 /** How long a job is delayed if its worker ends before there is room for its results, in ms. */
 const fullDelayMs = 5_000;
@@ -71,8 +70,6 @@ export class Settlements {
   keptBytes = 0;
   /** False once the worker is ending. */
   waitsForRoom = true;
-  /** The last results that had no room. */
-  blockedResults: BlockedResults = { slots: [] };
   /** Whether the worker has let a job wait for tuples. */
   hasWaited = false;
   readonly #context: WorkerContext;
@@ -141,28 +138,20 @@ export class Settlements {
   }
 
   /**
-   * Sends the new reports. Those of a partition share a request, which costs little more than a single one. Completions
+   * Sends the new reports. Those of a partition and a depth share a request, which costs little more than a single one. Completions
    * share a commit if they only write.
    */
   flush(): void {
     if (this.#unsent.length === 0) return;
     const unsent = this.#unsent;
     this.#unsent = [];
-    const requests = groupBy(unsent, ({ report: { item } }) => {
+    const requests = groupBy(unsent, ({ report: { item }, job }) => {
       const { outcome } = item;
-      if (outcome.kind !== 'complete') return `settle in ${originOf(item)}`;
-      return onlyWrites(outcome) ? `commit in ${originOf(item)}` : item;
+      const place = `${originOf(item)} at depth ${job?.assignment.depth}`;
+      if (outcome.kind !== 'complete') return `settle in ${place}`;
+      return onlyWrites(outcome) ? `commit in ${place}` : item;
     });
     for (const settlements of requests.values()) this.#send(settlements);
-  }
-
-  /**
-   * Semantics 10.4: a worker without room gets the newest jobs, and only the results of its latest one can use the
-   * second reserve. So it finishes a pipeline depth first, which needs little room.
-   */
-  #canUseSecondReserve({ job, report }: Settlement): boolean {
-    if (job === undefined || !this.#jobs.lacksRoom || !this.#jobs.isLatest(job)) return false;
-    return resultsOf(report.item).some((result) => this.#context.isJob(result));
   }
 
   #add(settlement: Settlement): void {
@@ -187,10 +176,8 @@ export class Settlements {
       return;
     }
     const reports = settlements.map(({ report }) => report);
-    const canUseSecondReserve = settlements.every((settlement) =>
-      this.#canUseSecondReserve(settlement),
-    );
-    ports.call(requestFor(options.space, reports, canUseSecondReserve), (answer) =>
+    const depth = settlements[0]?.job?.assignment.depth;
+    ports.call(requestFor(options.space, reports, depth), (answer) =>
       this.#answered(settlements, answer),
     );
   }
@@ -250,11 +237,7 @@ export class Settlements {
   #block({ report, job }: Settlement): void {
     if (job === undefined || report.item.outcome.kind === 'extend') return;
     job.roomDueMs = Infinity;
-    const { outcome } = report.item;
-    if (endsClaim(outcome)) this.#jobs.setState(job, 'blocked');
-    if (outcome.kind !== 'complete') return;
-    const results = resultsOf(report.item).slice(0, manyMax);
-    this.blockedResults = { slots: this.#context.slotsOf(results) };
+    if (endsClaim(report.item.outcome)) this.#jobs.setState(job, 'blocked');
   }
 
   /** Finds out why a claim has ended, or why its job is ending. */
@@ -276,7 +259,7 @@ export class Settlements {
   #rejected(settlement: Settlement, failure: Failure): void {
     const { report, job } = settlement;
     const isFull = fullReasons.has(failure.reason);
-    const pauseMs = isFull && this.waitsForRoom ? fullPauseMs : retryPauseMs(failure);
+    const pauseMs = isFull && this.waitsForRoom ? nextFullPauseMs(job) : retryPauseMs(failure);
     const isEnd = endsClaim(report.item.outcome);
     if (pauseMs === undefined && (!isEnd || report.rejection !== undefined)) {
       this.#finish(settlement, failure);
@@ -310,6 +293,12 @@ export class Settlements {
       this.#sessions.ended(job.assignment);
     this.#context.ports.send({ kind: 'reply', id, error: rejection ?? failure });
   }
+}
+
+function nextFullPauseMs(job: AssignedJob | undefined): number {
+  if (job === undefined) return fullPauseMs;
+  job.fullPauseMs = Math.min(Math.max(2 * job.fullPauseMs, fullPauseMsMin), fullPauseMs);
+  return job.fullPauseMs;
 }
 
 function endsClaim({ kind }: { readonly kind: string }): boolean {
@@ -349,11 +338,6 @@ function ownReport({ tuple, revision }: ClaimKey, outcome: SettleItem['outcome']
   return { id: 0, item: { tuple, revision, outcome } };
 }
 
-function resultsOf({ outcome }: ReportedItem): RequestedTuple[] {
-  if (outcome.kind !== 'complete') return [];
-  return flatMap(outcome.changes, (change) => ('tuple' in change ? change.tuple : []));
-}
-
 function onlyWrites({ changes, reads }: RequestedTransaction): boolean {
   return reads.length === 0 && changes.every(({ kind }, at) => at === 0 || kind === 'write');
 }
@@ -362,7 +346,7 @@ function onlyWrites({ changes, reads }: RequestedTransaction): boolean {
 function requestFor(
   space: SpaceRef,
   reports: readonly Report[],
-  canUseSecondReserve: boolean,
+  depth: number | undefined,
 ): Request {
   const items = reports.map(({ item }) => item);
   const completions = flatMap(items, ({ outcome }) => (outcome.kind === 'complete' ? outcome : []));
@@ -379,10 +363,7 @@ function requestFor(
   const transaction = isShared
     ? transactionOf(flatMap(completions, ({ changes }) => changes))
     : first;
-  const commit = commitOf(
-    space,
-    canUseSecondReserve ? merge(transaction, { canUseSecondReserve }) : transaction,
-  );
+  const commit = commitOf(space, depth === undefined ? transaction : merge(transaction, { depth }));
   return isShared ? commit : merge(commit, { operation: operationOf(report, first) });
 }
 

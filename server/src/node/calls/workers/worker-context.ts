@@ -1,12 +1,10 @@
 /** What the parts of a worker share: its options, its calls to the router, and its stream. */
 
-import { FieldOffsets, matchTuple, noMeter } from '@tuplet/proto';
-import { flatMap } from '../../../base/collections.ts';
 import type { Cancel, Clock } from '../../../base/environment.ts';
-import type { Slot, SpaceId } from '../../../base/ids.ts';
+import type { SpaceId } from '../../../base/ids.ts';
 import { type Failure, isFailure } from '../../../schema/failure.ts';
 import type { ClaimKey } from '../../../schema/gen/log.ts';
-import type { Answer, Request, RequestedTuple } from '../router/context/request.ts';
+import type { Answer, Request } from '../router/context/request.ts';
 import type { SpaceDirectory, Target } from '../router/context/routing.ts';
 import type { ToWorker, WorkerOptions } from './messages.ts';
 
@@ -57,23 +55,6 @@ export class WorkerContext {
     if (isFailure(space)) return undefined;
     const target = space.target(this.options.template, 'template', true);
     return isFailure(target) ? undefined : target;
-  }
-
-  /** Whether a tuple is valid, and matches the worker's template. */
-  isJob(tuple: RequestedTuple): boolean {
-    const space = this.ports.spaces.resolve(this.options.space);
-    const placed = isFailure(space) ? space : space.place(tuple, 'tuple');
-    const template = this.target()?.template;
-    if (isFailure(placed) || template === undefined) return false;
-    const { bytes } = placed.tuple;
-    return matchTuple(template, bytes, new FieldOffsets().scan(bytes), noMeter);
-  }
-
-  /** The slots of these tuples, without invalid ones. */
-  slotsOf(tuples: readonly RequestedTuple[]): Slot[] {
-    const space = this.ports.spaces.resolve(this.options.space);
-    const placed = isFailure(space) ? [] : tuples.map((tuple) => space.place(tuple, 'tuple'));
-    return [...new Set(flatMap(placed, (each) => (isFailure(each) ? [] : each.tuple.slot)))];
   }
 
   /** Returns an error if the space was dropped since an earlier call, even if a new one has its name. */

@@ -27,6 +27,8 @@ const reportBytesMax = 8_388_608;
 export const entryBytes = 1_024;
 /** Adding this many jobs from earlier streams takes about 10 ms. */
 const namedPerTurnMax = 4_000;
+/** A job waits for room until this many ms after such a report. The worker repeats it each second. */
+const roomReportMs = 3_000;
 /** Interval of the checks of running jobs, in ms. */
 const tickMs = 100;
 
@@ -78,8 +80,7 @@ export class Worker {
     this.#settlements = new Settlements(context, this.#sessions, this.#jobs, sizes);
     this.#claimer = new JobClaimer(context, this.#sessions, sizes, {
       free: () => (this.#state === 'working' && this.#unanswered < 2 ? this.#jobs.free : 0),
-      needsRoom: () => (this.#jobs.lacksRoom ? this.#settlements.blockedResults : undefined),
-      takeBegins: () => this.#jobs.takeBegins(),
+      deeperThan: () => this.#jobs.deeperThan,
       assign: (jobs) => this.#assign(jobs),
       release: (jobs) => this.#settlements.release(jobs),
     });
@@ -125,6 +126,14 @@ export class Worker {
 
   report(report: Report): void {
     this.#settlements.receive(report);
+  }
+
+  /** A commit of the job outside this stream has found no room. `id` is that of the report. */
+  waitsForRoom(id: number, claim: ClaimKey): void {
+    const job = this.#jobs.get(claim);
+    if (job !== undefined)
+      job.roomDueMs = Math.max(job.roomDueMs, this.#context.nowMs + roomReportMs);
+    this.#context.ports.send({ kind: 'reply', id, error: undefined });
   }
 
   setBusyHandlers(count: number): void {
@@ -196,7 +205,8 @@ export class Worker {
   #assign(jobs: readonly ClaimedJob[]): void {
     const batchId = jobs.length > 1 ? ++this.#batchId : 0;
     const assignments = jobs.map(({ tuple, revision, session, sequence, stored }) => {
-      const assignment = { tuple, revision, session, sequence, batchSize: jobs.length, batchId };
+      const [batchSize, depth] = [jobs.length, stored.depth];
+      const assignment = { tuple, revision, session, sequence, batchSize, batchId, depth };
       this.#context.ports.send({ kind: 'job', assignment, stored });
       this.#unconfirmedBytes += jobBytes + stored.bytes.length;
       return assignment;

@@ -4,6 +4,7 @@ import type { PartitionId, SpaceId } from '../../../base/ids.ts';
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import type { TupleUse } from '../../../core/partition/store/tuple-store.ts';
+import { reservesAt } from '../../../core/partition-leader/context/depths.ts';
 import {
   type Growth as ChangeGrowth,
   quotaUse,
@@ -81,7 +82,7 @@ export class Quotas {
     const full = this.#fullness(record, quotas, growth);
     if (full !== undefined) return full;
     // The results of workers count, but are always accepted: otherwise finished work would be lost.
-    if (growth.reserves > 0 || growth.isPart || writeRateMax === 0) return undefined;
+    if (growth.depth !== undefined || growth.isPart || writeRateMax === 0) return undefined;
     // A single call can overdraw the rate. Otherwise a large one could never pass.
     const needed = growth.isShared ? growth.writes : 1;
     if (this.#leftOf(id, writeRateMax).count >= needed) return undefined;
@@ -162,7 +163,7 @@ export class Quotas {
   ): RequestRejection | undefined {
     if (growth.tuples <= 0 && growth.bytes <= 0) return undefined;
     // Each reserve is as large as the quota. Without one, no job could finish while producers keep the space full.
-    const share = 1 + growth.reserves;
+    const share = 1 + reservesAt(growth.depth);
     const use = this.#useOf(id);
     const groups = this.#options.groups().filter(({ epoch }) => epoch !== undefined);
     const handed = sumOf(groups.map(({ state }) => state.tuples.handedIn(id)));
@@ -182,7 +183,7 @@ export class Quotas {
         return { reason: 'REQUEST_TOO_LARGE', message };
       }
       if (growth.isAdmitted || use[unit] + excess + adds <= max * share) continue;
-      const more = `${adds} more would exceed ${['', 'twice ', 'three times '][growth.reserves]}its quota of ${max}`;
+      const more = `${adds} more would exceed its quota of ${max}${share > 1 ? ' and the reserve for this job' : ''}`;
       const message =
         excess === 0
           ? `space ${name} is full: it has ${use[unit]} ${unit}, and ${more}; take tuples, or ${fix}`

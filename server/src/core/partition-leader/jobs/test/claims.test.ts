@@ -494,14 +494,24 @@ test('on a full node, results and steps fit into a reserve, and those that add n
   t.is(settle(group, third, complete()), undefined);
 });
 
-test('a worker that needs room gets the newest job [10.4]', (t) => {
+test('on a full node, results are deeper than their job, and have more room [10.4]', (t) => {
   const group = newGroup();
   const session = withSession(group);
-  put(group, newTuple('job', 'split'), newTuple('job', 'part'));
-  const asked = query(job, { claim: options, needsRoom: { slots: [] } });
-  group.receive(1, take(group, operation(session, 1), job, { query: asked }));
+  put(group, newTuple('job', 1), newTuple('job', 2), newTuple('job', 3));
+  group.full = 'memory';
+  const [first, second] = [1, 2].map((sequence) => {
+    claim(group, session, sequence);
+    return claimed(group);
+  }) as [StoredTuple, StoredTuple];
+  const asked = query(job, { claim: options, deeperThan: 0 });
+  group.receive(1, take(group, operation(session, 3), job, { query: asked }));
   group.settle();
-  t.deepEqual(decodeTuple(claimed(group).bytes), ['job', 'part']);
+  const two = complete(newTuple('job', 'a'), newTuple('job', 'b'));
+  settleTogether(group, first, two);
+  const deeper = claimed(group);
+  t.deepEqual([decodeTuple(deeper.bytes), deeper.depth], [['job', 'a'], 1]);
+  group.usedReserveBytes = limits.workReserveBytes;
+  t.deepEqual([settle(group, second, two), settle(group, deeper, two)], ['silent', undefined]);
 });
 
 test('a count finds the jobs of an ended session, although they return in several entries [3.17]', (t) => {
@@ -657,7 +667,7 @@ test('for quotas, a completion makes room for the tuple that it removes [10.10]'
   claim(group, session, 1);
   const tuple = claimed(group);
   settle(group, tuple, complete(newTuple('out', 1), newTuple('out', 2)));
-  t.like(group.growth, { tuples: 1, bytes: tuple.bytes.length, writes: 2, reserves: 1 });
+  t.like(group.growth, { tuples: 1, bytes: tuple.bytes.length, writes: 2, depth: 0 });
 });
 
 test('a take without a claim skips a job with steps, and keeps waiting [5.22]', (t) => {

@@ -50,7 +50,7 @@ test('a parent does not prepare a part that was routed before its split [6.17]',
     age: 1,
     space: testSpace,
     part,
-    reserves: 0,
+    depth: undefined,
     isFirst: false,
   });
   t.like(group.between, [{ to: other, message: { verdict: { kind: 'moved', layout: 1 } } }]);
@@ -95,7 +95,7 @@ test('a parent reports a claim as missing if it can be in a child [6.17]', (t) =
     age: 1,
     space: testSpace,
     part,
-    reserves: 1,
+    depth: 0,
     isFirst: false,
     layout: 1,
   });

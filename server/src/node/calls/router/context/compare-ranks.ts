@@ -4,11 +4,8 @@ import { compareAges } from '../../../../core/partition/tuples/write.ts';
 import type { Query, Rank } from '../../../../schema/gen/coordination.ts';
 
 /** Negative if the take must get the tuple of `one` first. */
-export function compareRanks(one: Rank, other: Rank, { order, max, needsRoom }: Query): number {
-  if (one.makesRoom !== other.makesRoom) return one.makesRoom ? -1 : 1;
+export function compareRanks(one: Rank, other: Rank, { order, max }: Query): number {
   const age = compareAges(one, other);
-  // The later stages of a pipeline are newer, and only they free room (semantics 10.4).
-  if (needsRoom) return -age;
   const key = compareBytes(one.key, 0, one.key.length, other.key, 0, other.key.length);
   const isDescending = order === undefined || order.isDescending;
   const urgency = one.alternative - other.alternative || (isDescending ? -key : key);

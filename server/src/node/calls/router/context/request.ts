@@ -25,7 +25,6 @@ import type {
   ListedWaiter,
   Order,
   Position,
-  Query,
   Question,
   ReaderOperation,
   ReaderState,
@@ -141,7 +140,7 @@ export interface RequestedTransaction {
   /** See Validate. */
   readonly readOnlyUser?: string;
   /** See CommitChange. */
-  readonly canUseSecondReserve?: true;
+  readonly depth?: number | undefined;
 }
 
 export interface FlushRequest {
@@ -256,7 +255,7 @@ export interface TakeRequest {
   /** See Take. Needs `partition`. */
   readonly reservedBy?: ReadId | undefined;
   /** See Query. */
-  readonly needsRoom?: Query['needsRoom'];
+  readonly deeperThan?: number | undefined;
   /** Undefined: by age. */
   readonly order?: Order | undefined;
   /** Acknowledges an earlier take of the session. Ignored unless only one partition can have that tuple and a match. */

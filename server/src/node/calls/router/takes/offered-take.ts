@@ -207,18 +207,13 @@ export class OfferedTake implements Call {
     this.#choose();
   }
 
-  /**
-   * C6: accepts the best offer once no other is expected, or after `compareMsMax`. A worker whose results wait for room
-   * waits for all partitions, because the wrong job would stall it.
-   */
+  /** C6: accepts the best offer once no other is expected, or after `compareMsMax`. */
   #choose(): void {
     if (this.#best === undefined) return;
-    const { needsRoom } = this.query;
     const isExpected = (epoch: Term | undefined, at: number): boolean =>
-      this.#is(at, unanswered) && (epoch !== undefined || needsRoom !== undefined);
+      this.#is(at, unanswered) && epoch !== undefined;
     if (this.#isHurried || !this.#epochs.some(isExpected)) this.#accept();
-    else if (!needsRoom)
-      this.#cancelTimer ??= this.#ports.after(compareMsMax, () => this.#accept());
+    else this.#cancelTimer ??= this.#ports.after(compareMsMax, () => this.#accept());
   }
 
   /** Does nothing without an offer. */

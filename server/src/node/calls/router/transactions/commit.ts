@@ -89,11 +89,11 @@ function planOf(
   if (isFailure(parts)) return parts;
   const { id, layout } = space;
   const { partition } = present(parts[0], 'a change must have a partition');
-  const { place, canUseSecondReserve } = transaction;
+  const { place, depth } = transaction;
   return [
     {
       partition,
-      change: { kind: 'commit', space: id, age, parts, place, canUseSecondReserve },
+      change: { kind: 'commit', space: id, age, parts, place, depth },
       layout,
     },
   ];

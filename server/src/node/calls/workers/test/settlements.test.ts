@@ -6,7 +6,7 @@ import {
   type RequestedChange,
   transactionOf,
 } from '../../router/context/request.ts';
-import { type AssignedJob, AssignedJobs } from '../assigned-jobs.ts';
+import { AssignedJobs } from '../assigned-jobs.ts';
 import { BatchBackoff } from '../batch-backoff.ts';
 import type { Assignment, ReportedItem } from '../messages.ts';
 import { Settlements } from '../settlements.ts';
@@ -83,24 +83,18 @@ test('a handler that waits for room for its results uses one slot [14.1]', (t) =
   t.is(jobs.free, 3);
 });
 
-test('a worker without room gets one more job after each end, however many results wait [10.4]', (t) => {
-  const { jobs } = start(7);
-  const [first, second] = [...jobs.all()] as [AssignedJob, AssignedJob];
-  const blockAll = (): void => {
+test('jobs without room lend their slots to deeper ones, even if their handlers wait [10.4]', (t) => {
+  const { jobs } = start(4);
+  const block = (): unknown[] => {
     for (const job of jobs.all()) jobs.setState(job, 'blocked');
+    jobs.busyHandlers = jobs.count;
+    return [jobs.free, jobs.deeperThan];
   };
-  const take = (tuple: number, meanwhile?: () => void): number => {
-    jobs.takeBegins();
-    meanwhile?.();
-    jobs.add([{ tuple, revision: 1 } as Assignment], tuple);
-    blockAll();
-    return jobs.free;
-  };
-  blockAll();
-  t.deepEqual([jobs.free, take(8)], [1, 0]);
-  jobs.remove(first);
-  // That take cannot have seen the results of the second job.
-  t.deepEqual([jobs.free, take(9, () => jobs.remove(second)), take(10)], [1, 1, 0]);
+  t.deepEqual([jobs.free, jobs.deeperThan], [0, undefined]);
+  t.deepEqual(block(), [4, 0]);
+  jobs.add([{ tuple: 5, revision: 1, depth: 2 } as Assignment], 5);
+  t.deepEqual([jobs.free, jobs.deeperThan], [3, 0]);
+  t.deepEqual(block(), [4, 2]);
 });
 
 test('completions that only write share a commit, and others get their own [15.8]', (t) => {

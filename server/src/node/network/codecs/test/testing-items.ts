@@ -587,7 +587,6 @@ export const answers: Makers<Answer> = {
     operation: session(prng),
     offer: wide(prng),
     rank: {
-      makesRoom: flag(prng),
       alternative: prng.below(9),
       key: keyOf(prng.below(99)),
       ...(flag(prng) && {
@@ -685,7 +684,7 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
   delivered: (prng) => ({ kind: 'delivered', from: partition(prng), number: 1 + prng.uint32() }),
   prepare: (prng) => ({
     ...{ kind: 'prepare', attempt: attempt(prng), age: wide(prng), space: space(prng) },
-    ...{ part: part(prng), reserves: Number(flag(prng)), isFirst: flag(prng) },
+    ...{ part: part(prng), depth: Number(flag(prng)), isFirst: flag(prng) },
   }),
   vote: (prng) => ({
     ...{ kind: 'vote', attempt: attempt(prng), from: partition(prng) },

@@ -87,7 +87,7 @@ test('writes on several nodes exceed the rate for about a second, and then keep 
 /** Why a change is rejected in a space that can have 2 tuples, has this many, and was written too fast. */
 function rejectionWith(
   tuples: number,
-  change: Pick<Growth, 'tuples' | 'reserves'>,
+  change: Pick<Growth, 'tuples' | 'depth'>,
 ): string | undefined {
   const cluster = {
     quotas: new Map([[defaultSpace, { ...none, tuplesMax: 2, writeRateMax: 1 }]]),
@@ -102,17 +102,17 @@ function rejectionWith(
 }
 
 test('the results of work can use twice the quota, and are never too fast [10.10]', (t) => {
-  t.is(rejectionWith(2, { tuples: 2, reserves: 1 }), undefined);
-  t.is(rejectionWith(3, { tuples: 2, reserves: 1 }), 'SPACE_FULL');
-  t.is(rejectionWith(4, { tuples: 2, reserves: 2 }), undefined);
-  t.is(rejectionWith(5, { tuples: 2, reserves: 2 }), 'SPACE_FULL');
-  t.is(rejectionWith(0, { tuples: 3, reserves: 1 }), 'REQUEST_TOO_LARGE');
-  t.is(rejectionWith(2, { tuples: 1, reserves: 0 }), 'SPACE_FULL');
+  t.is(rejectionWith(2, { tuples: 2, depth: 0 }), undefined);
+  t.is(rejectionWith(3, { tuples: 2, depth: 0 }), 'SPACE_FULL');
+  t.is(rejectionWith(4, { tuples: 2, depth: 1 }), undefined);
+  t.is(rejectionWith(5, { tuples: 2, depth: 1 }), 'SPACE_FULL');
+  t.is(rejectionWith(0, { tuples: 3, depth: 0 }), 'REQUEST_TOO_LARGE');
+  t.is(rejectionWith(2, { tuples: 1, depth: undefined }), 'SPACE_FULL');
 });
 
 test('a transaction that adds no tuple fits into a space that is full [10.10]', (t) => {
-  t.is(rejectionWith(4, { tuples: 0, reserves: 1 }), undefined);
-  t.is(rejectionWith(4, { tuples: 0, reserves: 0 }), 'WRITE_RATE');
+  t.is(rejectionWith(4, { tuples: 0, depth: 0 }), undefined);
+  t.is(rejectionWith(4, { tuples: 0, depth: undefined }), 'WRITE_RATE');
 });
 
 test('a space does not look full while one node still reports the tuples from before a split [10.11]', (t) => {

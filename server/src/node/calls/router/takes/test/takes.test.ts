@@ -98,7 +98,7 @@ function receive(
 
 function rankedOffer(caller: Caller, from: PartitionId, n: number, more: Partial<Rank> = {}): void {
   const age = { writtenAtMs: 50, id: 5 };
-  const rank = { makesRoom: false, alternative: 0, key: keyOf(0), ...age, ...more };
+  const rank = { alternative: 0, key: keyOf(0), ...age, ...more };
   receive(caller, from, {
     kind: 'offer',
     operation: operation(session, 1),
@@ -130,8 +130,6 @@ test('C6: a take accepts the best offer, whichever comes first [3.24]', (t) => {
     [{ ...turn(0, 9), writtenAtMs: 51 }, turn(2, 0)],
     [{ ...turn(1, 8), writtenAtMs: 51 }, turn(0, 9)],
     [{ ...turn(2, 9, 2), writtenAtMs: 49 }, turn(0, 0)],
-    [{ writtenAtMs: 51 }, { key: keyOf(9) }, { needsRoom: { slots: [] } }],
-    [{ makesRoom: true }, { writtenAtMs: 51 }, { needsRoom: { slots: [] } }],
   ];
   for (const [better, worse, more] of pairs)
     for (const order of [
@@ -179,16 +177,6 @@ test('C6: if the best offer loses its leader, the take asks those that it has be
   rankedOffer(caller, two, 8);
   caller.pass(100);
   t.deepEqual(caller.kinds(), ['decline 1', 'take 2', 'accept 2']);
-});
-
-test('C6: a worker that needs room waits for every partition [10.4]', (t) => {
-  const caller = begin([one, two], true, { needsRoom: { slots: [] } });
-  rankedOffer(caller, one, 7);
-  caller.take.linkBroken(two);
-  caller.pass(60_000);
-  caller.take.newEpoch(two, 6 as Term);
-  rankedOffer(caller, two, 7, { writtenAtMs: 51 });
-  t.deepEqual(caller.kinds(), ['take 1', 'take 2', 'take 2', 'decline 1', 'accept 2']);
 });
 
 test('C6: a take that has ended accepts no offer', (t) => {

@@ -489,7 +489,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
         // A worker waits for room. Otherwise its handler would run again.
         lacksRoom = error.isFull() && !worker.isRunning();
         if (!error.isFull() || lacksRoom) throw Failure.ifUnstorable(error);
-        extend(Values.duration(options.getTimeout()).plusMillis(RETRY_MS));
+        worker.stream.report(Report.newBuilder().setWaitingForRoom(version));
         LockSupport.parkNanos(RETRY_MS * 1_000_000);
         check();
       }
