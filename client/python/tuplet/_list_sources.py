@@ -45,7 +45,10 @@ def sources_of(
     if seems_in_order:
         sources = dict(sources.items() & in_order.items())
     known = {path for leaves in outputs.values() for path in leaves}
-    can_lose = any(inputs[at].keys() - known for at in inputs.keys() - sources.values())
+    can_lose = any(
+        inputs[at].keys() - (outputs[at].keys() if seems_in_order else known) - {""}
+        for at in inputs.keys() - sources.values()
+    )
     if seems_in_order and (not can_lose or keeps_order()):
         return stored
     return [
@@ -62,7 +65,7 @@ def _lost_source(output: Any) -> Any:
 
 
 class OrderProbe:
-    """Tells whether validators leave a list in order: if so, rotating its input rotates its output."""
+    """Tells whether validators leave a list in order: a sort undoes a rotation of its input."""
 
     def __init__(self, stored: Any, validate: Callable[[Any], Any]) -> None:
         self._stored = stored
@@ -71,17 +74,16 @@ class OrderProbe:
         self._answers: dict[tuple[str | None, ...], bool] = {}
 
     def keeps_order(self, stored: list[Any], output: list[Any], path: Path) -> bool:
-        expected = _rotated(output)
         # Equal elements would show nothing, and a sort leaves them in order.
-        if expected == output:
+        if _rotated(output) == output:
             return True
         name = tuple(step if isinstance(step, str) else None for step in path)
         if name not in self._answers:
             try:
                 other = self._validate(_with_rotated(self._stored, stored))
-                self._answers[name] = reduce(getitem, path, other) == expected
+                self._answers[name] = reduce(getitem, path, other) != output
             except Exception:
-                self._answers[name] = False
+                self._answers[name] = True  # A validator that rejects another order does not sort.
         return self._answers[name]
 
 
@@ -153,7 +155,7 @@ def _unique_leaves(elements: _Unpaired) -> dict[tuple[str, Any], int]:
 
 
 def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
-    if isinstance(value, (dict, list)):
+    if isinstance(value, (dict, list)) and (value or not path):
         for key, each in value.items() if isinstance(value, dict) else enumerate(value):
             yield from _leaves(each, f"{path}.{key}")
     else:

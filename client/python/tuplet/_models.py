@@ -165,7 +165,7 @@ def _checked_dump(value: Any, owner: type, check: Callable[[Any], None]) -> Any:
     whole = dumped(value, owner, collect)
     if LOST_KEY in keys:
         text = f"{owner.__name__} would lose stored keys that it does not know"
-        fix = "A validator both changes and rearranges the elements of a list. Allow extra keys there."
+        fix = "A validator both changes and rearranges a list. Sort and filter outside the model."
         raise TupletError("FIELD_MISMATCH", text, fix)
     if keys and passes(whole):
         return whole

@@ -43,9 +43,10 @@ export function sourcesOf(
   const sources = seemsInOrder ? new Map([...paired].filter(([to, from]) => to === from)) : paired;
   const known = new Set(outputs.flatMap((leaves) => [...leaves.keys()]));
   const used = new Set(sources.values());
-  const canLose = inputs.some(
-    (leaves, at) => !used.has(at) && [...leaves.keys()].some((path) => !known.has(path)),
-  );
+  const canLose = inputs.some((leaves, at) => {
+    const kept = (seemsInOrder && outputs[at]) || known;
+    return !used.has(at) && [...leaves.keys()].some((path) => path !== '' && !kept.has(path));
+  });
   if (seemsInOrder && (!canLose || keepsOrder())) return input;
   return output.map((each, at) => {
     const source = sources.get(at);
@@ -55,7 +56,12 @@ export function sourcesOf(
 }
 
 function lostSource(output: unknown): unknown {
-  return Array.isArray(output) ? output.map(lostSource) : { [lostKey]: true };
+  if (Array.isArray(output)) return output.map(lostSource);
+  const inner = Object.entries(isRecord(output) ? output : {});
+  return Object.fromEntries([
+    ...inner.map(([key, each]) => [key, lostSource(each)]),
+    [lostKey, true],
+  ]);
 }
 
 /** The position in the input for each position in the output. */
@@ -138,6 +144,7 @@ function leavesOf(element: unknown): Leaves {
       if (value !== undefined) leaves.set(path, textOf(value));
     } else if (!seen.has(value)) {
       seen.add(value);
+      if (Object.keys(value).length === 0 && path !== '') leaves.set(path, JSON.stringify(value));
       // The unknown keys of a record that was read.
       if (Object.getOwnPropertySymbols(value).length > 0) leaves.set(`${path}.${lostKey}`, '');
       for (const [key, each] of Object.entries(value)) visit(each, `${path}.${key}`);

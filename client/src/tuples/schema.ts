@@ -115,7 +115,7 @@ export class FieldSchema {
     const whole = restored((key) => keys.add(key).has(key));
     if (keys.has(lostKey)) {
       const message =
-        'the schema both changes and rearranges the elements of a list; let it keep unknown keys, or sort and filter elsewhere';
+        'the schema both changes and rearranges the elements of a list; sort and filter outside the schema';
       throw this.#mismatch('would lose stored keys that it does not know', [{ message }], given);
     }
     if (keys.size === 0 || isHarmless(whole)) return whole;

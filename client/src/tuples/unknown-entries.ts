@@ -95,15 +95,14 @@ function merged(run: SchemaRun, added: Added): unknown {
 }
 
 /**
- * Returns a function that tells whether the schema leaves a list in order: if so, rotating its input rotates its output.
+ * Returns a function that tells whether the schema leaves a list in order: if it sorts, rotating its input leaves its output the same.
  * Lists whose paths differ only in indexes share the answer, because each answer costs a run of the schema.
  */
 function orderProbe(run: SchemaRun): (input: unknown[], output: unknown[], path: Path) => boolean {
   const answers = new Map<string, boolean>();
   return (input, output, path) => {
-    const expected = rotated(output);
     // Equal elements would show nothing, and a sort leaves them in order.
-    if (isDeepStrictEqual(expected, output)) return true;
+    if (isDeepStrictEqual(rotated(output), output)) return true;
     const name = path.map((step) => (typeof step === 'number' ? '' : step)).join();
     if (!answers.has(name)) {
       const copies = new Map<unknown, unknown>([
@@ -111,7 +110,7 @@ function orderProbe(run: SchemaRun): (input: unknown[], output: unknown[], path:
       ]);
       const other = run.repeat(withoutUnknown(run.input, copies));
       const found = path.reduce((value, step) => (value as Entries | undefined)?.[step], other);
-      answers.set(name, isDeepStrictEqual(found, expected));
+      answers.set(name, !isDeepStrictEqual(found, output));
     }
     return answers.get(name) === true;
   };

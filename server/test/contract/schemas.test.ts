@@ -376,6 +376,15 @@ const lists = {
     [],
     ['bob', 'ann'],
   ],
+  'with a random default': [
+    z.array(z.object({ to: z.string().toLowerCase(), id: z.number().default(Math.random) })),
+    [
+      { to: 'BOB', by: 'bob' },
+      { to: 'ANN', by: 'ann' },
+    ],
+    [],
+    ['bob', 'ann'],
+  ],
   'filtered by null': [
     z
       .array(z.object({ url: z.string().nullable() }))
