@@ -274,6 +274,7 @@ export function stored(partition: number, counter: number, bytes: Uint8Array): S
     job: undefined,
     trace: undefined,
     originalId: undefined,
+    depth: undefined,
     writtenAtMs: 0 as TimestampMs,
     leaseEndMs: undefined,
     state: 'ready',

@@ -49,6 +49,7 @@ function write(call: number): ToLeader {
     trace: undefined,
     original: undefined,
     counter: undefined,
+    depth: undefined,
   };
   const tuples = [{ slot: 1 as Slot, bytes: encodeTuple(['job', call]), ...rest }];
   const change = {

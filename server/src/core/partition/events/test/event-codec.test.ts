@@ -130,6 +130,7 @@ test('an event is decoded unchanged, whatever its numbers and sizes', (t) => {
           job: due && oldRevision > 0 ? { ...noJob, dueMs: oldRevision } : undefined,
           trace: undefined,
           originalId: undefined,
+          depth: undefined,
         },
         old: old && { revision: oldRevision, bytes: old },
         reason,
