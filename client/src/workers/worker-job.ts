@@ -26,8 +26,6 @@ import type { WorkerOptions } from './worker-options.ts';
 const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'MEMORY_FULL']);
 /** Pause before a transaction without room is repeated, in ms. */
 const roomPollMs = 1_000;
-/** A job counts as waiting for room for this many ms after each rejection. Longer than the node counts it. */
-const noRoomMsMax = 5_000;
 /** Pause of a job that has had no room until its worker was closed, in ms. */
 const postponeMs = 5_000;
 /** Longest pause before a job is tried again whose tuples were claimed, in ms. */
@@ -83,8 +81,8 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   #steps: Set<Promise<unknown>> | undefined;
   #hasLeftSteps = false;
   #hasBatchFailed = false;
-  /** When it has last found no room, by the clock of `performance`. */
-  #noRoomMs: number | undefined;
+  /** Its calls that have found no room, and are being repeated. Undefined until the first one. */
+  #callsWithoutRoom: Set<object> | undefined;
 
   constructor(assignment: Assignment, tuple: unknown[], owner: JobOwner) {
     this.assignment = Object.assign({}, assignment, { stored: null });
@@ -98,7 +96,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
 
   /** If so, the node can give its slot to a deeper job (semantics 10.4). */
   get waitsForRoom(): boolean {
-    return performance.now() - (this.#noRoomMs ?? Number.NEGATIVE_INFINITY) < noRoomMsMax;
+    return (this.#callsWithoutRoom?.size ?? 0) > 0;
   }
 
   settle(item: SettlementInit, options?: CallOptions): Promise<void> {
@@ -112,9 +110,12 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
 
   #report(report: ReportInit, isEnd: boolean, options: CallOptions | undefined): Promise<void> {
     if (options?.signal?.aborted) throw TupletError.cancelled(options.signal.reason);
-    const reply = this.#owner.stream.report(report, isEnd, (error) => this.#warnIfFull(error));
+    const reply = this.#owner.stream.report(report, isEnd, (error) =>
+      this.#noteIfFull(report, error),
+    );
     if (isEnd) this.#owner.reported(this);
     const replied = (error?: TupletError): void => {
+      this.#callsWithoutRoom?.delete(report);
       if (error && leavesClaim(error)) this.#owner.reopened(this);
       else if (isEnd) this.#owner.ended(this);
     };
@@ -146,9 +147,9 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     const { closing, stream } = this.#owner;
     for (;;) {
       try {
-        return await call();
+        return await call().finally(() => this.#callsWithoutRoom?.delete(call));
       } catch (error) {
-        if (closing.aborted || !this.#warnIfFull(TupletError.from(error))) throw error;
+        if (closing.aborted || !this.#noteIfFull(call, TupletError.from(error))) throw error;
       }
       stream.report({ waitingForRoom: this.assignment.claim }).catch(ignore);
       await pause(roomPollMs, closing);
@@ -230,11 +231,12 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   }
 
   /** Returns whether the error says that there is no room. */
-  #warnIfFull({ reason, message }: TupletError): boolean {
+  #noteIfFull(call: object, { reason, message }: TupletError): boolean {
     if (!fullReasons.has(reason)) return false;
     const text = `the results of tuple ${this.claim.id} wait for room: ${message}`;
-    if (this.#noRoomMs === undefined) process.emitWarning(text, { type: 'TupletWarning' });
-    this.#noRoomMs = performance.now();
+    if (this.#callsWithoutRoom === undefined) process.emitWarning(text, { type: 'TupletWarning' });
+    this.#callsWithoutRoom ??= new Set();
+    this.#callsWithoutRoom.add(call);
     return true;
   }
 }

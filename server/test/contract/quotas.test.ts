@@ -224,6 +224,21 @@ test('a worker drains a full space, although it writes its next jobs in a step [
   t.is(parcels, 24);
 });
 
+test('a worker drains a full space, although its jobs share a limit [10.4]', async (t) => {
+  const { space, node } = await limited(t, { maxTuples: 10 });
+  await space.define('job', { concurrency: { total: 1 } });
+  await space.writeMany(Array.from({ length: 10 }, () => ['job', 'order']));
+  let runs = 0;
+  const worker = space.worker(['job', m.string], ([, stage]) => {
+    runs += 1;
+    return Array.from({ length: stage === 'order' ? 4 : 0 }, () => ['job', 'parcel']);
+  });
+  t.teardown(() => worker.close());
+  while (runs < 50) await node.advance(10);
+  await worker.close();
+  t.is(await space.count(undefined), 0);
+});
+
 test('a quota of bytes counts no tuples that were taken [10.10]', async (t) => {
   const { space } = await limited(t, { maxBytes: 1_100 });
   for (let round = 0; round < 20; round += 1) {

@@ -200,9 +200,9 @@ export class Schedules {
     const results = await this.#resultsOf(space, due, others.tuples);
     if (results === undefined) return undefined;
     const writes = results.map((tuple): RequestedChange => ({ kind: 'write', tuple }));
-    const answer = await this.#call(
-      commitOf(space, transactionOf([{ kind: 'claim', claim }, ...writes], others.reads)),
-    );
+    const completion = transactionOf([{ kind: 'claim', claim }, ...writes], others.reads);
+    // Otherwise each run would be deeper than the last (semantics 10.4).
+    const answer = await this.#call(commitOf(space, { ...completion, depth: 0 }));
     if (isConflict(answer)) return conflict;
     return isFailure(answer) && errorRow(answer.reason).code === 'INVALID_ARGUMENT'
       ? answer.message

@@ -81,6 +81,12 @@ export function lackOfRoom({ ports }: LeaderContext): RequestRejection | undefin
   return { reason: 'MEMORY_FULL', message };
 }
 
+/** Whether results have begun to use the reserve of a space, or have used half of the node's. */
+export function isShortOfRoom({ ports, limits }: LeaderContext, space: SpaceId): boolean {
+  if (ports.exceedsQuota(space)) return true;
+  return ports.full() !== undefined && ports.usedReserveBytes() > limits.workReserveBytes / 2;
+}
+
 /** Semantics 10.4: returns why a change does not fit into a full node, or undefined. */
 function lackOfRoomFor(context: LeaderContext, growth: Growth): RequestRejection | undefined {
   const { ports, state, limits } = context;

@@ -39,11 +39,10 @@ export function withDepths({ state, ports }: LeaderBasics, change: CommitChange)
   const isLimited = ports.map.quotas.has(change.space) || ports.full() !== undefined;
   const ofJob = isLimited ? depthOfCommit(state, change) : undefined;
   if (ofJob === undefined) return change;
+  const depth = Math.min(ofJob + 1, depthMax);
   const deeper = (each: PartChange): PartChange => {
     const { action, position } = each;
     if (!('tuple' in action)) return each;
-    // A delayed result begins a new pipeline. Otherwise a job that repeats itself would get deeper each time.
-    const depth = action.tuple.delayMs === undefined ? Math.min(ofJob + 1, depthMax) : 0;
     return { position, action: merge(action, { tuple: merge(action.tuple, { depth }) }) };
   };
   return merge(change, {

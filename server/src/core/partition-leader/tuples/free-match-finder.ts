@@ -11,11 +11,13 @@ import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { awaitClient } from '../context/park-call.ts';
 import { QueueWalk } from '../search/queues/queue-walk.ts';
-import type { KnownMatches, RowFilter, Walk } from '../search/walk.ts';
+import { type KnownMatches, listed, type RowFilter, Walk } from '../search/walk.ts';
 import { type Fit, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
 import type { IsAhead } from '../wait-queue/reservations.ts';
 import { earlierIntent } from './earlier-intents.ts';
 
+/** `newest` looks at so many tuples, because no index helps it. About as many as a worker can claim. */
+const newestRowsMax = 4_096;
 /**
  * A take without a wait waits up to this many ms for the receipt of a job that holds others back. Its client
  * may have got that job just now, and the job is gone as soon as the receipt arrives.
@@ -325,5 +327,37 @@ export class FreeMatchFinder {
       } else if (walk.isCut) return undefined;
     }
     return count >= lacking ? hidden : 0;
+  }
+
+  /** Finds the newest free matches, without priorities and fairness. Undefined if there are too few. */
+  newest(query: Query): readonly TupleId[] | undefined {
+    const { tuples } = this.#context.state;
+    const { rows } = tuples;
+    let next = tuples.list(query.space)?.youngest ?? noRow;
+    const walk: Walk = new Walk(tuples, query.template, {
+      index: '',
+      next: () => {
+        const row = next;
+        if (row === noRow || walk.looked === newestRowsMax) return noRow;
+        next = rows.previous(row);
+        return row;
+      },
+    });
+    const found: Row[] = [];
+    while (found.length < query.max) {
+      const row = walk.next(
+        (each) => rows.isReady(each) && !this.excludes(each, query) && this.isFree(each),
+      );
+      if (row === noRow) break;
+      found.push(row);
+    }
+    // The usual search knows how many fit into an answer, and into the limits.
+    const fitting = this.#collect(
+      query,
+      new Walk(tuples, undefined, listed(found.reverse())),
+      undefined,
+      [],
+    );
+    return fitting?.isEnough === true ? fitting.tuples : undefined;
   }
 }

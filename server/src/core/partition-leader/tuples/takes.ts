@@ -35,7 +35,12 @@ import type { Command, NewTuple } from '../../../schema/gen/log.ts';
 import { storedOutcome } from '../../partition/apply.ts';
 import type { OperationOutcome } from '../../partition/outcome.ts';
 import type { Row } from '../../partition/store/rows.ts';
-import { minTooLarge, rejectionOfMemory, rejectionOfTake } from '../context/admission.ts';
+import {
+  isShortOfRoom,
+  minTooLarge,
+  rejectionOfMemory,
+  rejectionOfTake,
+} from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { awaitIntents, queuesOfSpace } from '../context/park-call.ts';
 import type { Settle } from '../context/ports.ts';
@@ -429,7 +434,10 @@ export class Takes implements Service<WaitingTake> {
     // Semantics 3.34: a take that neither waits nor claims must not miss the jobs of an index that is being built.
     const mayMiss = found.isPending && waiter.hadNoWait && query.claim === undefined;
     if (found.isEnough && !mayMiss) {
-      this.#give(waiter, found.tuples);
+      // Semantics 10.4: the later stages of a pipeline are newer, and the oldest jobs would only need more room.
+      const wantsNewest =
+        query.isPipeline && !found.isPending && isShortOfRoom(this.#context, query.space);
+      this.#give(waiter, (wantsNewest && this.#finderFor(waiter).newest(query)) || found.tuples);
       return;
     }
     this.#enter(waiter, 'waiting');

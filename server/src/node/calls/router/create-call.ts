@@ -308,7 +308,7 @@ function take(making: Making, request: TakeRequest): Call | Failure {
       space: space.id,
     });
   }
-  const { max, min, claim, partition, order, deeperThan, reservedBy, waitMs } = request;
+  const { max, min, claim, partition, order, deeperThan, isPipeline, reservedBy, waitMs } = request;
   // T12: the reservation's partition has merged. Its heir may already have a result for this operation, and would return those
   // tuples a second time.
   if (reservedBy !== undefined && !space.lineage.partitions.includes(reservedBy.partition))
@@ -331,6 +331,7 @@ function take(making: Making, request: TakeRequest): Call | Failure {
       min,
       order,
       ...(deeperThan !== undefined && { deeperThan }),
+      ...(isPipeline && { isPipeline }),
       claim: claimIn(space, claim),
     },
     waits: waitMs > 0,

@@ -66,7 +66,7 @@ export class AssignedJobs {
   readonly #slots: Record<JobState, number> = { running: 0, reported: 0, blocked: 0 };
   /** How many blocked jobs have each depth. */
   readonly #blockedDepths = new Map<number, number>();
-  /** As of the last tick: the slots whose handlers wait for room for a step, and the greatest depth of their jobs. */
+  /** As of the last tick: the slots whose handlers wait for room in a step or a batch, and the greatest depth of their jobs. */
   #inSteps = { slots: 0, depth: 0 };
   #watchAfterMs = watchAfterMs;
 
@@ -195,7 +195,7 @@ export class AssignedJobs {
   tick(): void {
     const { nowMs } = this.#context;
     const inSteps = [...this.all()].filter(
-      (job) => job.state === 'running' && job.roomDueMs > nowMs,
+      (job) => job.slot.counts.running > 0 && job.roomDueMs > nowMs,
     );
     this.#inSteps = {
       slots: new Set(inSteps.map(({ slot }) => slot)).size,

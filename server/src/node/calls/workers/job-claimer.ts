@@ -28,6 +28,8 @@ interface ClaimerHost {
   free(): number;
   /** Set if the worker can only get jobs with a greater depth. */
   deeperThan(): number | undefined;
+  /** See Query. */
+  isPipeline(): boolean;
   /** Gives the worker a job, or a batch. */
   assign(jobs: readonly ClaimedJob[]): void;
   /** Returns jobs to the space that the worker will not get. */
@@ -208,6 +210,7 @@ export class JobClaimer {
         claim,
         partition: partitionOf(source),
         deeperThan: depthBoundOf(source),
+        isPipeline: this.#host.isPipeline(),
       },
       (answer) => {
         cancelTimer?.();

@@ -45,6 +45,8 @@ const fullPauseMsMin = 125;
 const fullPauseMs = 1_000;
 /** How long a job is delayed if its worker ends before there is room for its results, in ms. */
 const fullDelayMs = 5_000;
+/** So many jobs with several results are compared with the worker's template, and then one in so many. */
+const fanOutSample = 64;
 /** Approximate memory of an open report, and of each of its results, beside their bytes. */
 export const itemBytes = 512;
 /** How often a claim is extended while its timeout pauses, in ms. */
@@ -72,11 +74,14 @@ export class Settlements {
   waitsForRoom = true;
   /** Whether the worker has let a job wait for tuples. */
   hasWaited = false;
+  /** Whether one of its jobs has written several tuples, and a job for this worker among them. */
+  isPipeline = false;
   readonly #context: WorkerContext;
   readonly #sessions: WorkerSessions;
   readonly #jobs: AssignedJobs;
   readonly #sizes: BatchBackoff;
   #unsent: Settlement[] = [];
+  #fanOuts = 0;
 
   constructor(
     context: WorkerContext,
@@ -95,6 +100,7 @@ export class Settlements {
     const report = this.#signed(job === undefined ? reported : withoutBlame(reported, job));
     const { outcome } = report.item;
     this.hasWaited ||= outcome.kind === 'wait' && (outcome.template ?? outcome.place) !== undefined;
+    if (outcome.kind === 'complete' && !this.isPipeline) this.#checkForPipeline(outcome);
     if (job !== undefined && outcome.kind === 'extend')
       job.timeoutAtMs = this.#context.nowMs + outcome.timeoutMs;
     if (job?.state === 'running' && endsClaim(outcome)) {
@@ -104,6 +110,16 @@ export class Settlements {
       if (slot.counts.running === 0) this.#sizes.ended(slot.hasFailed);
     }
     this.#add({ report, job });
+  }
+
+  #checkForPipeline({ changes }: RequestedTransaction): void {
+    // The first change is the claim.
+    if (changes.length < 3) return;
+    const results = flatMap(changes, (change) => ('tuple' in change ? change.tuple : []));
+    if (results.length < 2) return;
+    this.#fanOuts += 1;
+    if (this.#fanOuts <= fanOutSample || this.#fanOuts % fanOutSample === 0)
+      this.isPipeline = this.#context.hasJobAmong(results);
   }
 
   /** Q5: a wait names the kind of its worker, so that a leader can skip the jobs of workers that are gone or busy. */

@@ -81,6 +81,7 @@ export class Worker {
     this.#claimer = new JobClaimer(context, this.#sessions, sizes, {
       free: () => (this.#state === 'working' && this.#unanswered < 2 ? this.#jobs.free : 0),
       deeperThan: () => this.#jobs.deeperThan,
+      isPipeline: () => this.#settlements.isPipeline,
       assign: (jobs) => this.#assign(jobs),
       release: (jobs) => this.#settlements.release(jobs),
     });

@@ -256,6 +256,8 @@ export interface TakeRequest {
   readonly reservedBy?: ReadId | undefined;
   /** See Query. */
   readonly deeperThan?: number | undefined;
+  /** See Query. */
+  readonly isPipeline?: boolean;
   /** Undefined: by age. */
   readonly order?: Order | undefined;
   /** Acknowledges an earlier take of the session. Ignored unless only one partition can have that tuple and a match. */
