@@ -181,12 +181,15 @@ const receipts: readonly Mutant[] = [
     'operation.lost(tuples);',
     'operation.delivered(tuples);',
   ),
-  one(
-    "the low watermark of a node's session passes an unconfirmed receipt",
-    ownSessions,
-    'this.proxy.endTake(sequence, tuples);',
-    'this.proxy.endTake(sequence, []);',
-  ),
+  {
+    ...one(
+      "the low watermark of a node's session passes an unconfirmed receipt",
+      ownSessions,
+      'this.proxy.endTake(sequence, tuples);',
+      'this.proxy.endTake(sequence, []);',
+    ),
+    test: 'server/dist/src/node/calls/router/takes/test/taking.test.js',
+  },
   one(
     'a receipt ignores its session and sequence number',
     apply,
