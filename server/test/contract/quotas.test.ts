@@ -189,7 +189,7 @@ test('a delivery restarts a worker whose handlers all wait for room [10.4]', asy
   await space.writeMany(Array.from({ length: 9 }, () => ['job', 'order']));
   const worker = space.worker(['job', m.string], ([, stage], claim) =>
     claim.complete((tx) => {
-      if (stage === 'order') for (let at = 0; at < 4; at += 1) tx.write(['job', 'parcel']);
+      if (stage === 'order') for (let at = 0; at < 4; at += 1) tx.write(['job', 'part']);
       else {
         tx.increment(['stock', m.atLeast(1)], 1, -1, { wait: true });
         // The last stage grows too.
@@ -199,7 +199,7 @@ test('a delivery restarts a worker whose handlers all wait for room [10.4]', asy
     }),
   );
   t.teardown(() => worker.close());
-  const waiting = (): Promise<number> => space.count(['job', 'parcel'], { states: ['waiting'] });
+  const waiting = (): Promise<number> => space.count(['job', 'part'], { states: ['waiting'] });
   while ((await waiting()) < 12) await node.advance(10);
   await space.increment(['stock', m.int], 1, 36);
   for (let left = 72; left > 0; await node.advance(10))
@@ -210,18 +210,18 @@ test('a delivery restarts a worker whose handlers all wait for room [10.4]', asy
 test('a worker drains a full space, although it writes its next jobs in a step [10.4]', async (t) => {
   const { space, node } = await limited(t, { maxTuples: 6 });
   await space.writeMany(Array.from({ length: 6 }, () => ['job', 'order']));
-  let parcels = 0;
+  let parts = 0;
   const worker = space.worker(['job', m.string], async ([, stage], claim) => {
-    if (stage === 'parcel') parcels += 1;
+    if (stage === 'part') parts += 1;
     else
       await claim.transact('split', (tx) => {
-        for (let at = 0; at < 4; at += 1) tx.write(['job', 'parcel']);
+        for (let at = 0; at < 4; at += 1) tx.write(['job', 'part']);
       });
   });
   t.teardown(() => worker.close());
   while ((await space.count(undefined, { states: ['ready', 'claimed'] })) > 0)
     await node.advance(10);
-  t.is(parcels, 24);
+  t.is(parts, 24);
 });
 
 test('a worker drains a full space, although its jobs share a limit [10.4]', async (t) => {
@@ -231,7 +231,7 @@ test('a worker drains a full space, although its jobs share a limit [10.4]', asy
   let runs = 0;
   const worker = space.worker(['job', m.string], ([, stage]) => {
     runs += 1;
-    return Array.from({ length: stage === 'order' ? 4 : 0 }, () => ['job', 'parcel']);
+    return Array.from({ length: stage === 'order' ? 4 : 0 }, () => ['job', 'part']);
   });
   t.teardown(() => worker.close());
   while (runs < 50) await node.advance(10);
