@@ -201,8 +201,7 @@ export class Schedules {
     if (results === undefined) return undefined;
     const writes = results.map((tuple): RequestedChange => ({ kind: 'write', tuple }));
     const completion = transactionOf([{ kind: 'claim', claim }, ...writes], others.reads);
-    // Otherwise each run would be deeper than the last (semantics 10.4).
-    const answer = await this.#call(commitOf(space, { ...completion, depth: 0 }));
+    const answer = await this.#call(commitOf(space, completion));
     if (isConflict(answer)) return conflict;
     return isFailure(answer) && errorRow(answer.reason).code === 'INVALID_ARGUMENT'
       ? answer.message

@@ -28,7 +28,7 @@ import { packRecord } from '../../node/storage/file-store.ts';
 import { serverReason } from '../job-reasons.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '24 409c26056a339dce';
+const pinned = '25 dfe42cf6a7ded51f';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {

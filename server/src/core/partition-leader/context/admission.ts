@@ -146,7 +146,7 @@ export function rejectionOfChange(
     rejection ??= rejectionOfGrowth(context, isShared ? merge(growth, { isShared }) : growth);
   }
   if (change.kind === 'commit' && change.parts.length > 1)
-    rejection ??= rejectionOfGrowth(context, growthOfParts(context.state, change));
+    rejection ??= rejectionOfGrowth(context, growthOfParts(change));
   if (change.kind === 'settle') {
     // The steps of lost claims are not stored, and their worker must not wait for room.
     const open = change.claims.filter((each) => claimExists(context.state, space, each));

@@ -10,7 +10,7 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import type { Footprint } from '../../partition/store/intents.ts';
 import { noRow } from '../../partition/store/rows.ts';
 import type { TupleStore, TupleUse } from '../../partition/store/tuple-store.ts';
-import { depthOfCommit, depthOfJob } from './depths.ts';
+import { depthOfJob, jobOf } from './depths.ts';
 
 export interface Growth {
   readonly space: SpaceId;
@@ -60,15 +60,14 @@ export function growthOfWrites(space: SpaceId, tuples: readonly NewTuple[]): Gro
  * The growth of a whole transaction, which its home checks once. If each part checked the write rate, the earlier parts
  * could use it up. The size is known only for a write of several tuples.
  */
-export function growthOfParts(state: Pick<PartitionState, 'tuples'>, commit: CommitChange): Growth {
-  const { space, parts, isBatch } = commit;
+export function growthOfParts({ space, parts, isBatch }: CommitChange): Growth {
   const actions = flatMap(parts, ({ changes }) => changes.map(({ action }) => action));
   const tuples = flatMap(actions, (action) => ('tuple' in action ? action.tuple : []));
   const guarded = actions.filter((action) => 'template' in action);
   return merge(growthOfWrites(space, isBatch ? tuples : []), {
     addedBytes: 0,
     writes: tuples.length + guarded.length,
-    depth: depthOfCommit(state, commit),
+    depth: jobOf(parts) === undefined ? undefined : 0,
   });
 }
 
@@ -80,7 +79,7 @@ export function growthOfSettlements(
   let bytes = 0;
   let depth = depthMax;
   for (const { tuple, settlement } of claims) {
-    depth = Math.min(depth, depthOfJob(state, tuple));
+    depth = Math.min(depth, depthOfJob(state, tuple) ?? 0);
     if (settlement.kind === 'step') bytes += settlement.result?.length ?? 0;
     if (settlement.kind === 'wait')
       bytes += (settlement.need?.template.length ?? 0) * (1 + settlement.partitions.length);

@@ -7,6 +7,7 @@
  *            └─ no others: COMMIT at once
  */
 
+import type { ErrorReason } from '@tuplet/proto';
 import { flatMap, merge } from '../../../base/collections.ts';
 import { groupBy } from '../../../base/group-by.ts';
 import type { PartitionId } from '../../../base/ids.ts';
@@ -25,7 +26,7 @@ import { storedOutcome } from '../../partition/apply.ts';
 import { partWork } from '../../partition/entry-work.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { nameOf } from '../../partition/store/intents.ts';
-import { depthOfCommit, withDepths } from '../context/depths.ts';
+import { depthOfJob, jobOf, usesReserves, withDepths } from '../context/depths.ts';
 import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
@@ -47,6 +48,8 @@ const stillSplitting: RequestRejection = {
 const voteMsMax = 3_000;
 /** Pause before the next attempt if a tuple of another partition is still busy, in ms. */
 const busyPauseMs = 50;
+/** The rejections that a deeper job may not get. */
+const lacksOfRoom: ReadonlySet<ErrorReason> = new Set(['SPACE_FULL', 'MEMORY_FULL', 'DISK_FULL']);
 
 /** One attempt to commit a transaction. */
 interface Attempt {
@@ -54,6 +57,10 @@ interface Attempt {
   readonly change: CommitChange;
   /** The part of this partition. Empty once that is prepared like the others. */
   own: PartRequest;
+  /** The depth of its job, or 0 while that is unknown. Undefined if it has no job. */
+  readonly jobDepth: number | undefined;
+  /** Whether only another partition knows that depth. */
+  readonly canAskDepth: boolean;
   /** Y7: the positions of claims that were not found, with one item for each partition that lacks the claim. */
   readonly missing: number[];
   /** See CommitCommand. Filled in as the votes arrive. */
@@ -113,10 +120,7 @@ export class Coordinator {
   begin(sent: SentChange, asked: CommitChange): void {
     const change = sent.failure
       ? merge(asked, { parts: asked.parts.map((part) => merge(part, { changes: [] })) })
-      : withDepths(
-          this.#context,
-          numberWrites(this.#context, withoutOtherHolders(this.#context, asked)),
-        );
+      : numberWrites(this.#context, withoutOtherHolders(this.#context, asked));
     const { space, parts } = change;
     // The low digits keep the order of commits that were wounded in the same ms.
     const age = Math.min(change.age, (sent.age ?? change.age) + (change.age % agesPerMs));
@@ -128,7 +132,11 @@ export class Coordinator {
       return;
     }
     const { changes: requested = [], reads = [] } = parts[0] ?? {};
-    const { changes, missing } = withoutMovedClaims(this.#context, space, requested);
+    const { changes: present, missing } = withoutMovedClaims(this.#context, space, requested);
+    const job = jobOf(parts);
+    const known = sent.jobDepth ?? depthOfJob(this.#context.state, job);
+    const jobDepth = job === undefined ? undefined : (known ?? 0);
+    const { changes, depth } = withDepths(this.#context, space, present, jobDepth);
     const isPart = parts.length > 1;
     // Defer the quota check until the other parts have reported how much they free.
     const freed = isPart
@@ -141,7 +149,7 @@ export class Coordinator {
       changes,
       reads,
       place: change.place,
-      depth: depthOfCommit(this.#context.state, change),
+      depth,
       isPart,
       sent,
       freed,
@@ -152,6 +160,8 @@ export class Coordinator {
       sent,
       change,
       own,
+      jobDepth,
+      canAskDepth: isPart && job !== undefined && known === undefined,
       missing: [...missing],
       batch: change.isBatch ? flatMap(parts, (part) => part.changes.map(() => 0)) : undefined,
       work: 0,
@@ -165,7 +175,8 @@ export class Coordinator {
       isWounded: false,
       allowsEarlyAnswer: true,
     };
-    this.#decideOwn(attempt);
+    if (attempt.canAskDepth && usesReserves(this.#context, space)) this.#askDepth(attempt);
+    else this.#decideOwn(attempt);
   }
 
   #decideOwn(attempt: Attempt): void {
@@ -211,13 +222,27 @@ export class Coordinator {
     this.#ask(attempt, [{ partition: this.#context.partition, changes, reads }]);
   }
 
-  #ask(attempt: Attempt, parts: readonly RequestedPart[]): void {
+  /** T15: an attempt that only asks for the depth of its job, and prepares nothing. */
+  #askDepth(earlier: Attempt): void {
+    const attempt = merge(earlier, { prepared: undefined, canAskDepth: false });
+    const job = jobOf(attempt.change.parts);
+    const holders = attempt.change.parts.slice(1).filter((part) => jobOf([part]) === job);
+    if (holders.length === 0) this.#retryAtDepth(attempt, 0);
+    else this.#ask(attempt, holders, true);
+  }
+
+  #retryAtDepth({ sent, prepared }: Attempt, jobDepth: number): void {
+    this.#open.delete(prepared?.attempt.counter ?? 0);
+    this.#changes.retry(merge(sent, { jobDepth }));
+  }
+
+  #ask(attempt: Attempt, parts: readonly RequestedPart[], asksDepth?: true): void {
     if (this.participant.isPaused) {
       this.#refuse(attempt, { kind: 'splitting' }, this.#context.partition);
       return;
     }
     const { partition: home, leadership, nowMs } = this.#context;
-    const { space, age, depth } = attempt.own;
+    const { space, age } = attempt.own;
     const { sent } = attempt;
     const { layout } = sent.message;
     if (attempt.prepared === undefined) {
@@ -243,7 +268,8 @@ export class Coordinator {
         age,
         space,
         part,
-        depth,
+        depth: attempt.jobDepth,
+        asksDepth,
         layout,
         place: attempt.change.place,
         isBatch: attempt.change.isBatch,
@@ -265,7 +291,9 @@ export class Coordinator {
     const asked = attempt?.open.get(from);
     if (attempt === undefined || asked === undefined) return;
     attempt.open.delete(from);
-    if (verdict.kind !== 'prepared') this.#refuse(attempt, verdict, from);
+    if (verdict.kind === 'depth') {
+      if (verdict.depth > 0 || attempt.open.size === 0) this.#retryAtDepth(attempt, verdict.depth);
+    } else if (verdict.kind !== 'prepared') this.#refuse(attempt, verdict, from);
     else {
       const { tuples = 0, bytes = 0 } = attempt.own.freed ?? {};
       attempt.own.freed = {
@@ -359,7 +387,7 @@ export class Coordinator {
 
   #refuse(
     attempt: Attempt,
-    verdict: Exclude<Verdict, { kind: 'prepared' }>,
+    verdict: Exclude<Verdict, { kind: 'prepared' | 'depth' }>,
     from: PartitionId,
   ): void {
     const { sent } = attempt;
@@ -374,8 +402,10 @@ export class Coordinator {
       // If this partition is changing, its next leader gets the commit.
       if (from !== this.#context.partition)
         this.#changes.retryAfterLayoutChange(sent, from, stillSplitting);
-    } else if (verdict.kind === 'rejected') this.#changes.reject(sent, verdict);
-    else if (verdict.kind === 'moved') this.#changes.answer(sent, verdict);
+    } else if (verdict.kind === 'rejected') {
+      if (attempt.canAskDepth && lacksOfRoom.has(verdict.reason)) this.#askDepth(attempt);
+      else this.#changes.reject(sent, verdict);
+    } else if (verdict.kind === 'moved') this.#changes.answer(sent, verdict);
     else
       this.#changes.awaitHolder(
         merge(sent, { busyIn: from }),

@@ -11,6 +11,7 @@ import { partWork } from '../../partition/entry-work.ts';
 import { nameOf } from '../../partition/store/intents.ts';
 import { LockMatcher } from '../../partition/store/lock-matcher.ts';
 import { rejectionOfSpace } from '../context/admission.ts';
+import { depthOfJob, jobOf, withDepths } from '../context/depths.ts';
 import { growthOfIntent } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { awaitClient } from '../context/park-call.ts';
@@ -78,7 +79,7 @@ export class Participant {
   /** Only the home passes `freed`: see PartRequest. */
   prepare(message: Prepare, freed?: PartRequest['freed']): void {
     const { state, nowMs, ports } = this.#context;
-    const { attempt, age, space, part, depth, layout = 0 } = message;
+    const { attempt, age, space, part, layout = 0 } = message;
     const known = this.#preparing.get(nameOf(attempt));
     if (known !== undefined) known.heardAtMs = nowMs;
     // Ignore a duplicate. Without room, ignore the request too: the home will resend it.
@@ -88,8 +89,11 @@ export class Participant {
       this.#send({ kind: 'moved', layout: state.family.layout }, message);
     else if (this.isPaused) this.#send({ kind: 'splitting' }, message);
     else if (rejection !== undefined) this.#send(merge(rejection, { kind: 'rejected' }), message);
+    else if (message.asksDepth)
+      this.#send({ kind: 'depth', depth: depthOfJob(state, jobOf([part])) ?? 0 }, message);
     else {
-      const { changes, missing } = withoutMovedClaims(this.#context, space, part.changes);
+      const { changes: present, missing } = withoutMovedClaims(this.#context, space, part.changes);
+      const { changes, depth } = withDepths(this.#context, space, present, message.depth);
       const { reads } = part;
       const request = {
         message,

@@ -40,7 +40,9 @@ export interface SentChange {
   readonly busyEndMs?: number;
   /** For a commit: the partition of the last such tuple. */
   readonly busyIn?: PartitionId;
-  /** Set when a commit has waited for such a tuple in vain. It fails with this, unless its reads have changed (T6). */
+  /** For a commit: the depth of its job, once another partition has reported it. */
+  readonly jobDepth?: number;
+  /** Set when a commit has waited for a busy tuple in vain. It fails with this, unless its reads have changed (T6). */
   readonly failure?: RequestRejection;
   /** Deadline for waiting for splits and merges of other partitions, in monotonic ms. Set at the first such wait. */
   readonly layoutWaitEndMs?: number;

@@ -330,7 +330,10 @@ export class FreeMatchFinder {
   }
 
   /** Finds the newest free matches, without priorities and fairness. Undefined if there are too few. */
-  newest(query: Query): readonly TupleId[] | undefined {
+  newest(query: Query): FreeMatches | undefined {
+    // T14: no take passes a commit that may have been answered.
+    const { fromId = Infinity } =
+      earlierIntent(this.#context, query, this.#taker.arrival ?? 0) ?? {};
     const { tuples } = this.#context.state;
     const { rows } = tuples;
     let next = tuples.list(query.space)?.youngest ?? noRow;
@@ -346,7 +349,11 @@ export class FreeMatchFinder {
     const found: Row[] = [];
     while (found.length < query.max) {
       const row = walk.next(
-        (each) => rows.isReady(each) && !this.excludes(each, query) && this.isFree(each),
+        (each) =>
+          tuples.idOf(each) < fromId &&
+          rows.isReady(each) &&
+          !this.excludes(each, query) &&
+          this.isFree(each),
       );
       if (row === noRow) break;
       found.push(row);
@@ -358,6 +365,6 @@ export class FreeMatchFinder {
       undefined,
       [],
     );
-    return fitting?.isEnough === true ? fitting.tuples : undefined;
+    return fitting?.isEnough === true ? fitting : undefined;
   }
 }

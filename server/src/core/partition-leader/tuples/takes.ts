@@ -419,10 +419,17 @@ export class Takes implements Service<WaitingTake> {
     if (waiter.isCancelled) this.#sayNothing(waiter);
     // While it searches, the take gets no tuples.
     else if (waiter.search === undefined) {
-      const found = this.#finderFor(waiter).free(waiter.query);
+      const finder = this.#finderFor(waiter);
+      const newest = this.#wantsNewest(waiter.query) ? finder.newest(waiter.query) : undefined;
+      const found = newest ?? finder.free(waiter.query);
       if (found === undefined) this.#search(waiter);
       else this.#serve(waiter, found);
     }
+  }
+
+  /** Semantics 10.4: the later stages of a pipeline are newer, and the oldest jobs would only need more room. */
+  #wantsNewest({ space, isPipeline, deeperThan }: Query): boolean {
+    return deeperThan !== undefined || (isPipeline === true && isShortOfRoom(this.#context, space));
   }
 
   #serve(waiter: WaitingTake, found: FreeMatches): void {
@@ -434,10 +441,7 @@ export class Takes implements Service<WaitingTake> {
     // Semantics 3.34: a take that neither waits nor claims must not miss the jobs of an index that is being built.
     const mayMiss = found.isPending && waiter.hadNoWait && query.claim === undefined;
     if (found.isEnough && !mayMiss) {
-      // Semantics 10.4: the later stages of a pipeline are newer, and the oldest jobs would only need more room.
-      const wantsNewest =
-        query.isPipeline && !found.isPending && isShortOfRoom(this.#context, query.space);
-      this.#give(waiter, (wantsNewest && this.#finderFor(waiter).newest(query)) || found.tuples);
+      this.#give(waiter, found.tuples);
       return;
     }
     this.#enter(waiter, 'waiting');

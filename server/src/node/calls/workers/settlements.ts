@@ -192,10 +192,7 @@ export class Settlements {
       return;
     }
     const reports = settlements.map(({ report }) => report);
-    const depth = settlements[0]?.job?.assignment.depth;
-    ports.call(requestFor(options.space, reports, depth), (answer) =>
-      this.#answered(settlements, answer),
-    );
+    ports.call(requestFor(options.space, reports), (answer) => this.#answered(settlements, answer));
   }
 
   #sendHalves(settlements: readonly Settlement[]): void {
@@ -359,11 +356,7 @@ function onlyWrites({ changes, reads }: RequestedTransaction): boolean {
 }
 
 /** The reports are all completions, or none is. */
-function requestFor(
-  space: SpaceRef,
-  reports: readonly Report[],
-  depth: number | undefined,
-): Request {
+function requestFor(space: SpaceRef, reports: readonly Report[]): Request {
   const items = reports.map(({ item }) => item);
   const completions = flatMap(items, ({ outcome }) => (outcome.kind === 'complete' ? outcome : []));
   const [first, report] = [completions[0], reports[0]];
@@ -379,7 +372,7 @@ function requestFor(
   const transaction = isShared
     ? transactionOf(flatMap(completions, ({ changes }) => changes))
     : first;
-  const commit = commitOf(space, depth === undefined ? transaction : merge(transaction, { depth }));
+  const commit = commitOf(space, transaction);
   return isShared ? commit : merge(commit, { operation: operationOf(report, first) });
 }
 

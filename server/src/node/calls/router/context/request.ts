@@ -139,8 +139,6 @@ export interface RequestedTransaction {
   readonly handsOver?: true;
   /** See Validate. */
   readonly readOnlyUser?: string;
-  /** See CommitChange. */
-  readonly depth?: number | undefined;
 }
 
 export interface FlushRequest {

@@ -89,14 +89,8 @@ function planOf(
   if (isFailure(parts)) return parts;
   const { id, layout } = space;
   const { partition } = present(parts[0], 'a change must have a partition');
-  const { place, depth } = transaction;
-  return [
-    {
-      partition,
-      change: { kind: 'commit', space: id, age, parts, place, depth },
-      layout,
-    },
-  ];
+  const { place } = transaction;
+  return [{ partition, change: { kind: 'commit', space: id, age, parts, place }, layout }];
 }
 
 function answerOf(

@@ -701,6 +701,7 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
       { kind: 'veto', rejection: veto(prng) },
       { kind: 'busy', tuple: wide<TupleId>(prng) },
       { kind: 'moved', layout: wide<number>(prng) },
+      { kind: 'depth', depth: prng.below(9) },
     ]),
   }),
   'outcome-query': (prng) => ({
