@@ -413,6 +413,21 @@ async def test_unknown_keys_of_changed_elements_need_a_certain_order(space):
         await space.put(await space.get(Sorted, 1))
 
 
+async def test_unknown_keys_do_not_follow_a_position_that_a_validator_renumbers(space):
+    Mail = create_model("Mail", to=Annotated[str, AfterValidator(str.lower)], at=int)
+
+    def renumbered(mails):
+        in_order = sorted(mails, key=lambda mail: mail.to)
+        return [mail.model_copy(update={"at": at}) for at, mail in enumerate(in_order)]
+
+    Cart = create_model("Cart", id=int, mails=Annotated[list[Mail], AfterValidator(renumbered)])
+    await space.define(Cart, key="id", unique=True)
+    mails = [{"to": to, "at": at, "by": to} for at, to in enumerate(("BOB", "ANN"))]
+    await space.put(("cart", 1, mails))
+    with pytest.raises(TupletError, match="would lose stored keys"):
+        await space.put(await space.get(Cart, 1))
+
+
 async def test_unknown_keys_follow_a_float_that_was_stored_as_an_int(space):
     Offer = create_model("Offer", price=float)
     by_price = AfterValidator(lambda offers: sorted(offers, key=lambda offer: offer.price))

@@ -23,17 +23,20 @@ LOST_KEY = "\0lost"
 
 
 def sources_of(
-    stored: Sequence[Any], output: Sequence[Any], keeps_order: Callable[[], bool]
+    stored: list[Any], output: list[Any], probe: ListProbe, path: Path
 ) -> Sequence[Any]:
     """The source of each element of the output.
 
-    A validator can strip, add and change keys, and also sort or filter the list. `keeps_order` tells
-    whether it leaves this list in order, for elements that their values do not identify.
+    A validator can strip, add and change keys, and also sort or filter the list.
     """
     if stored == output:
         return stored
     inputs, outputs = ({at: dict(_leaves(x)) for at, x in enumerate(y)} for y in (stored, output))
-    sources = _paired_by_values(dict(inputs), dict(outputs))
+    known = {name for leaves in outputs.values() for name in leaves}
+    has_unknown = any(leaves.keys() - known for leaves in inputs.values())
+    sources = _paired_by_values(
+        dict(inputs), dict(outputs), lambda: not (has_unknown and probe.renumbers(stored, output, path))
+    )
 
     def equal_leaves(pairs: dict[int, int]) -> int:
         return sum(len(outputs[at].items() & inputs[source].items()) for at, source in pairs.items())
@@ -44,12 +47,11 @@ def sources_of(
     seems_in_order = len(stored) == len(output) and equal_leaves(in_order) >= equal_leaves(sources)
     if seems_in_order:
         sources = dict(sources.items() & in_order.items())
-    known = {path for leaves in outputs.values() for path in leaves}
     can_lose = any(
         inputs[at].keys() - (outputs[at].keys() if seems_in_order else known) - {""}
         for at in inputs.keys() - sources.values()
     )
-    if seems_in_order and (not can_lose or keeps_order()):
+    if seems_in_order and (not can_lose or probe.keeps_order(stored, output, path)):
         return stored
     return [
         stored[sources[at]] if at in sources else _lost_source(each) if can_lose else None
@@ -64,8 +66,8 @@ def _lost_source(output: Any) -> Any:
     return {**{key: _lost_source(each) for key, each in inner.items()}, LOST_KEY: True}
 
 
-class OrderProbe:
-    """Tells whether validators leave a list in order: a sort undoes a rotation of its input."""
+class ListProbe:
+    """Tells what validators do to a list, by giving them other lists in its place."""
 
     def __init__(self, stored: Any, validate: Callable[[Any], Any]) -> None:
         self._stored = stored
@@ -74,33 +76,52 @@ class OrderProbe:
         self._answers: dict[tuple[str | None, ...], bool] = {}
 
     def keeps_order(self, stored: list[Any], output: list[Any], path: Path) -> bool:
+        """A sort undoes a rotation of its input."""
         # Equal elements would show nothing, and a sort leaves them in order.
-        if _rotated(output) == output:
-            return True
-        name = tuple(step if isinstance(step, str) else None for step in path)
+        return _rotated(output) == output or self._once(
+            "keeps_order", path, lambda: self._output_for(_rotated(stored), stored, path) != output
+        )
+
+    def renumbers(self, stored: list[Any], output: list[Any], path: Path) -> bool:
+        """Whether an element gets other values when it is alone, such as its position."""
+
+        def changes_alone(element: Any) -> bool:
+            return any(each not in output for each in self._output_for([element], stored, path))
+
+        # At most one of two elements keeps its position.
+        return len(stored) > 1 and self._once(
+            "renumbers", path, lambda: changes_alone(stored[0]) or changes_alone(stored[-1])
+        )
+
+    def _once(self, question: str, path: Path, ask: Callable[[], bool]) -> bool:
+        name = (question, *(step if isinstance(step, str) else None for step in path))
         if name not in self._answers:
-            try:
-                other = self._validate(_with_rotated(self._stored, stored))
-                self._answers[name] = reduce(getitem, path, other) != output
-            except Exception:
-                self._answers[name] = True  # A validator that rejects another order does not sort.
+            self._answers[name] = ask()
         return self._answers[name]
+
+    def _output_for(self, other: list[Any], stored: list[Any], path: Path) -> Sequence[Any]:
+        """Empty if a validator rejects the other list."""
+        try:
+            return list(reduce(getitem, path, self._validate(_replaced(self._stored, stored, other))))
+        except Exception:
+            return []
 
 
 def _rotated(items: list[Any]) -> list[Any]:
     return items[1:] + items[:1]
 
 
-def _with_rotated(value: Any, target: list[Any]) -> Any:
+def _replaced(value: Any, old: list[Any], new: list[Any]) -> Any:
     if isinstance(value, list):
-        copy = [_with_rotated(each, target) for each in value]
-        return _rotated(copy) if value is target else copy
+        return [_replaced(each, old, new) for each in (new if value is old else value)]
     if isinstance(value, dict):
-        return {key: _with_rotated(each, target) for key, each in value.items()}
+        return {key: _replaced(each, old, new) for key, each in value.items()}
     return value
 
 
-def _paired_by_values(before: _Unpaired, after: _Unpaired) -> dict[int, int]:
+def _paired_by_values(
+    before: _Unpaired, after: _Unpaired, trusts_single_values: Callable[[], bool]
+) -> dict[int, int]:
     """The stored position for each position in the output."""
     sources: dict[int, int] = {}
 
@@ -112,9 +133,10 @@ def _paired_by_values(before: _Unpaired, after: _Unpaired) -> dict[int, int]:
     for source, at in _agreeing(before, after):
         pair(source, at)
     # The validator has changed a value of each remaining element.
-    unique_before, unique_after = _unique_leaves(before), _unique_leaves(after)
-    for leaf, at in unique_after.items():
-        pair(unique_before.get(leaf, -1), at)
+    if after and trusts_single_values():
+        unique_before = _unique_leaves(before)
+        for leaf, at in _unique_leaves(after).items():
+            pair(unique_before.get(leaf, -1), at)
     if len(before) == len(after) == 1:
         pair(min(before), min(after))
     return sources

@@ -15,7 +15,7 @@ from typing import Annotated, Any, get_args, get_origin
 from uuid import UUID
 
 from ._contract import TupletError
-from ._list_sources import LOST_KEY, OrderProbe, Path, sources_of
+from ._list_sources import LOST_KEY, ListProbe, Path, sources_of
 
 STORED_AS_STRING = (UUID, Decimal, date)
 """The types that a model stores as strings."""
@@ -81,7 +81,7 @@ def validated(cls: Any, values: dict[str, Any]) -> Any:
         model = cls.model_validate(values, **_AS_STORED)
     except Exception as error:
         raise _mismatch(cls, error) from None
-    probe = OrderProbe(values, lambda other: dumped(cls.model_validate(other, **_AS_STORED)))
+    probe = ListProbe(values, lambda other: dumped(cls.model_validate(other, **_AS_STORED)))
     _keep_unknown(model, values, cls, probe, ())
     return model
 
@@ -93,12 +93,11 @@ def remember(model: Any, name: str, value: Any) -> None:
         vars(model)[name] = value
 
 
-def _keep_unknown(value: Any, stored: Any, owner: type, probe: OrderProbe, path: Path) -> None:
+def _keep_unknown(value: Any, stored: Any, owner: type, probe: ListProbe, path: Path) -> None:
     """Lets each nested model carry the stored keys that it lacks. A newer program may have added them."""
     if isinstance(value, (list, tuple)) and isinstance(stored, list):
         if not all(isinstance(each, _SCALARS) for each in value):
-            output = dumped(value)
-            sources = sources_of(stored, output, lambda: probe.keeps_order(stored, output, path))
+            sources = sources_of(stored, dumped(value), probe, path)
             for at, (each, source) in enumerate(zip(value, sources)):
                 _keep_unknown(each, source, owner, probe, (*path, at))
     elif isinstance(stored, dict) and (isinstance(value, dict) or is_model(type(value))):

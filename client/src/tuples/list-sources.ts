@@ -19,17 +19,27 @@ const shapePairsMax = 256;
 /** Marks an element that could not be matched to an input with unknown keys. Writing it back fails. */
 export const lostKey = '\0lost';
 
-/**
- * Returns the source of each element of the output. A schema can strip, add and change entries, and also sort or filter
- * the list. `keepsOrder` tells whether the schema leaves this list in order, for elements that their values do not identify.
- */
+/** What a schema does to a list. An answer can cost runs of the schema. */
+export interface ListProbe {
+  keepsOrder(): boolean;
+  /** Whether an element gets other values when it is alone, such as its position. Then no single value identifies it. */
+  renumbers(): boolean;
+}
+
+/** Returns the source of each element of the output. A schema can strip, add and change entries, and sort or filter the list. */
 export function sourcesOf(
   input: readonly unknown[],
   output: readonly unknown[],
-  keepsOrder: () => boolean,
+  probe: ListProbe,
 ): readonly unknown[] {
   const [inputs, outputs] = [input.map(leavesOf), output.map(leavesOf)];
-  const paired = pairedByValues(new Map(inputs.entries()), new Map(outputs.entries()));
+  const known = new Set(outputs.flatMap((leaves) => [...leaves.keys()]));
+  const hasUnknown = inputs.some((leaves) => [...leaves.keys()].some((path) => !known.has(path)));
+  const paired = pairedByValues(
+    new Map(inputs.entries()),
+    new Map(outputs.entries()),
+    () => !hasUnknown || !probe.renumbers(),
+  );
   const equalLeaves = (sourceOf: (at: number) => number | undefined): number =>
     outputs.reduce((sum, leaves, at) => {
       const source = inputs[sourceOf(at) ?? -1];
@@ -41,13 +51,12 @@ export function sourcesOf(
     input.length === output.length &&
     equalLeaves((at) => at) >= equalLeaves((at) => paired.get(at));
   const sources = seemsInOrder ? new Map([...paired].filter(([to, from]) => to === from)) : paired;
-  const known = new Set(outputs.flatMap((leaves) => [...leaves.keys()]));
   const used = new Set(sources.values());
   const canLose = inputs.some((leaves, at) => {
     const kept = (seemsInOrder && outputs[at]) || known;
     return !used.has(at) && [...leaves.keys()].some((path) => path !== '' && !kept.has(path));
   });
-  if (seemsInOrder && (!canLose || keepsOrder())) return input;
+  if (seemsInOrder && (!canLose || probe.keepsOrder())) return input;
   return output.map((each, at) => {
     const source = sources.get(at);
     if (source !== undefined) return input[source];
@@ -65,7 +74,11 @@ function lostSource(output: unknown): unknown {
 }
 
 /** The position in the input for each position in the output. */
-function pairedByValues(before: Unpaired, after: Unpaired): ReadonlyMap<number, number> {
+function pairedByValues(
+  before: Unpaired,
+  after: Unpaired,
+  trustsSingleValues: () => boolean,
+): ReadonlyMap<number, number> {
   const sources = new Map<number, number>();
   const pair = (from: number, to: number): void => {
     if (!before.has(from) || !after.has(to)) return;
@@ -75,7 +88,8 @@ function pairedByValues(before: Unpaired, after: Unpaired): ReadonlyMap<number, 
   };
   for (const [from, to] of agreeing(before, after)) pair(from, to);
   // The schema has changed a value of each remaining element.
-  for (const [from, to] of sharingUniqueLeaf(before, after)) pair(from, to);
+  if (after.size > 0 && trustsSingleValues())
+    for (const [from, to] of sharingUniqueLeaf(before, after)) pair(from, to);
   if (before.size === 1 && after.size === 1)
     pair(Math.min(...before.keys()), Math.min(...after.keys()));
   return sources;

@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { isDate } from 'node:util/types';
-import { lostKey, sourcesOf } from './list-sources.ts';
+import { type ListProbe, lostKey, sourcesOf } from './list-sources.ts';
 import { isRecord } from './value.ts';
 
 const unknown: unique symbol = Symbol('unknown entries');
@@ -75,13 +75,13 @@ export function withoutUnknown(value: unknown, copies: Map<unknown, unknown> = n
 
 /** Copies the output, and adds entries to its records. */
 function merged(run: SchemaRun, added: Added): unknown {
-  const keepsOrder = orderProbe(run);
+  const probeOf = listProbes(run);
   const copy = (input: unknown, output: unknown, path: Path): unknown => {
     // The input can know its microseconds: see `dateOf`.
     if (isDate(input) && isDate(output) && input.getTime() === output.getTime()) return input;
     if (Array.isArray(input) && Array.isArray(output)) {
       if (isDeepStrictEqual(input, output)) return input;
-      const sources = sourcesOf(input, output, () => keepsOrder(input, output, path));
+      const sources = sourcesOf(input, output, probeOf(input, output, path));
       return output.map((each, at) => copy(sources[at], each, [...path, at]));
     }
     if (!isRecord(input) || !isRecord(output)) return output;
@@ -94,25 +94,36 @@ function merged(run: SchemaRun, added: Added): unknown {
   return copy(run.input, run.output, []);
 }
 
-/**
- * Returns a function that tells whether the schema leaves a list in order: if it sorts, rotating its input leaves its output the same.
- * Lists whose paths differ only in indexes share the answer, because each answer costs a run of the schema.
- */
-function orderProbe(run: SchemaRun): (input: unknown[], output: unknown[], path: Path) => boolean {
+/** Lists whose paths differ only in indexes share their answers, because each one costs runs of the schema. */
+function listProbes(
+  run: SchemaRun,
+): (input: unknown[], output: unknown[], path: Path) => ListProbe {
   const answers = new Map<string, boolean>();
   return (input, output, path) => {
-    // Equal elements would show nothing, and a sort leaves them in order.
-    if (isDeepStrictEqual(rotated(output), output)) return true;
-    const name = path.map((step) => (typeof step === 'number' ? '' : step)).join();
-    if (!answers.has(name)) {
-      const copies = new Map<unknown, unknown>([
-        [input, rotated(input).map((each) => withoutUnknown(each))],
-      ]);
+    const once = (question: keyof ListProbe, ask: () => boolean): boolean => {
+      const name = [question, ...path.map((step) => (typeof step === 'number' ? '' : step))].join();
+      if (!answers.has(name)) answers.set(name, ask());
+      return answers.get(name) === true;
+    };
+    const outputFor = (list: unknown[]): unknown => {
+      const copies = new Map<unknown, unknown>([[input, list.map((each) => withoutUnknown(each))]]);
       const other = run.repeat(withoutUnknown(run.input, copies));
-      const found = path.reduce((value, step) => (value as Entries | undefined)?.[step], other);
-      answers.set(name, !isDeepStrictEqual(found, output));
-    }
-    return answers.get(name) === true;
+      return path.reduce((value, step) => (value as Entries | undefined)?.[step], other);
+    };
+    const changesAlone = (element: unknown): boolean => {
+      const alone = outputFor([element]);
+      if (!Array.isArray(alone) || alone.length === 0) return false;
+      return !output.some((each) => isDeepStrictEqual(each, alone[0]));
+    };
+    return {
+      // A sort undoes a rotation of its input. Equal elements would show nothing, and a sort leaves them in order.
+      keepsOrder: () =>
+        isDeepStrictEqual(rotated(output), output) ||
+        once('keepsOrder', () => !isDeepStrictEqual(outputFor(rotated(input)), output)),
+      // At most one of two elements keeps its position.
+      renumbers: () =>
+        input.length > 1 && once('renumbers', () => [input[0], input.at(-1)].some(changesAlone)),
+    };
   };
 }
 

@@ -436,6 +436,19 @@ for (const [what, lines] of Object.entries(rearranged))
   );
 
 testWithSpace(
+  'a schema that renumbers a list gives no entries to another element',
+  async (t, space) => {
+    const lines = z
+      .array(z.object({ to: z.string().toLowerCase(), at: z.int() }))
+      .transform((all) => all.toSorted(byRecipient).map((line, at) => ({ ...line, at })));
+    const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
+    await space.put(['cart', 1, ['BOB', 'ANN'].map((to, at) => ({ to, at, by: to }))]);
+    const cart = await space.read(Cart.where());
+    t.regex((await mismatchOf(t, () => space.put(cart))).message, /would lose stored keys/);
+  },
+);
+
+testWithSpace(
   'a program that changes all elements of a sorted list mixes up no entries',
   async (t, space) => {
     const fields = { id: m.int, lines: rearranged.sorts };
