@@ -4,8 +4,8 @@ import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { limits } from '@tuplet/proto';
 import { Admin } from './admin/admin.ts';
-import { failed, thrown } from './base/caller.ts';
 import { checked, TupletError } from './base/error.ts';
+import { failed, thrown } from './base/error-call-site.ts';
 import {
   type Checks,
   checkedFunction,
@@ -20,19 +20,19 @@ import type { NotifyHost, SpaceHost } from './calls/space-calls.ts';
 import { Engine } from './engine/engine.ts';
 import type { EngineClock } from './engine/environment.ts';
 import type { Operation } from './engine/operation.ts';
-import { defaultUrl, type Location, locationOf, serversOf } from './grpc/address.ts';
 import type { CallEvents } from './grpc/call.ts';
 import { nodeClock, random, unrefClock } from './grpc/clock.ts';
+import { defaultUrl, type Location, locationOf, serversOf } from './grpc/cluster-url.ts';
 import type { Connection, WorkChannel } from './grpc/connection.ts';
+import { ProcessRef, type Work } from './grpc/idle-exit.ts';
 import { pause } from './grpc/pause.ts';
-import { ProcessRef, type Work } from './grpc/process-ref.ts';
 import { warnOfRetries } from './grpc/retry-warning.ts';
 import {
   type Security,
   type SecurityOptions,
   securityChecks,
   securityOf,
-} from './grpc/security.ts';
+} from './grpc/tls-and-tokens.ts';
 import { HeartbeatThread } from './heartbeat/heartbeat.ts';
 import { type OwedReceipts, sendReceiptsAtExit } from './heartbeat/last-receipts.ts';
 import { Space } from './space.ts';

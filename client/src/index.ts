@@ -29,10 +29,17 @@ export type { WaitQueue } from './jobs/wait-queues.ts';
 export type { Space } from './space.ts';
 export type { Transaction } from './transactions/transaction.ts';
 export { type Ending, type Job, metaOf, type TupleMeta } from './tuples/answers.ts';
-export type { MatchedTuple, Matcher, Nullable, Pattern, Rest, Union } from './tuples/matched.ts';
+export type { WritableTuple } from './tuples/argument-types.ts';
+export type {
+  MatchedTuple,
+  Matcher,
+  Nullable,
+  Pattern,
+  Rest,
+  Union,
+} from './tuples/matched-types.ts';
 export { type Matchers, type Template, t } from './tuples/template.ts';
 export type { Named, NamedTuple, TupleType } from './tuples/tuple-type.ts';
-export type { WritableTuple } from './tuples/typed.ts';
 export { float, type Value, type Writable } from './tuples/value.ts';
 export type { Written } from './tuples/written.ts';
 export type { BatchHandler, BatchSteps } from './workers/batch.ts';

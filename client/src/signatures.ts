@@ -28,7 +28,7 @@ export type { ReaderDescription, ReaderOptions, SpaceReaders } from './events/na
 export type { ViewOptions } from './events/view.ts';
 export type { Limits } from './grid/definition.ts';
 export type { PageOptions } from './grid/queries.ts';
-export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';
+export type { FileSource, SecurityOptions, TlsOptions } from './grpc/tls-and-tokens.ts';
 export type { SpaceJobs } from './jobs/change-jobs.ts';
 export type {
   Attempt,
@@ -41,7 +41,7 @@ export type { ScheduleOptions, SpaceSchedules, When } from './jobs/schedules.ts'
 export type { Waiter, WaitQueueOptions, WaitQueues } from './jobs/wait-queues.ts';
 export type { TransactionFunction, TransactOptions } from './transactions/transaction.ts';
 export type { Renewed, Step, Trace, TupleReference, Wait } from './tuples/answers.ts';
-export type { Orderable, TemplateField } from './tuples/matched.ts';
+export type { Orderable, TemplateField } from './tuples/matched-types.ts';
 export type { FieldDefinition } from './tuples/tuple-type.ts';
 export type { Outcome } from './workers/batch.ts';
 export type { BatchOptions } from './workers/worker-options.ts';

@@ -2,7 +2,7 @@
 
 import { decodeValue, type Float } from '@tuplet/proto';
 import type { CommitResponse } from '@tuplet/proto/contract';
-import { callerOf, type Method, rejected, thrown } from './base/caller.ts';
+import { callerOf, type Method, rejected, thrown } from './base/error-call-site.ts';
 import {
   type CallOptions,
   type CancelOptions,
@@ -38,7 +38,7 @@ import {
   writeManyChecks,
 } from './base/options.ts';
 import { required } from './calls/answer-fields.ts';
-import { SpaceCopies } from './calls/copies.ts';
+import { checkNotOwnJob, checkScope } from './calls/nested-call-checks.ts';
 import {
   checkTuples,
   keyBytes,
@@ -49,12 +49,12 @@ import {
   toNewTuples,
   tupleBytes,
 } from './calls/request-fields.ts';
-import { checkNotOwnJob, checkScope } from './calls/scopes.ts';
 import type { SpaceAddress } from './calls/space-address.ts';
 import { SpaceCalls, type SpaceHost } from './calls/space-calls.ts';
+import { SpaceCopies } from './calls/write-copies.ts';
 import type { Claim } from './claims/claim.ts';
 import { ClaimCalls } from './claims/claim-calls.ts';
-import { clientClosed } from './engine/reasons.ts';
+import { clientClosed } from './engine/client-errors.ts';
 import type { EventKind, SyncKind } from './events/event.ts';
 import { SpaceReaders } from './events/named-readers.ts';
 import { type KindFrom, type Listing, type NotifyOptions, Subscription } from './events/notify.ts';
@@ -90,11 +90,11 @@ import {
   tupleOf,
   tuplesByKey,
 } from './tuples/answers.ts';
-import type { MatchedTuple } from './tuples/matched.ts';
-import { namingOf } from './tuples/naming.ts';
+import type { GivenTuple, Storable, TagOrType, WithTag } from './tuples/argument-types.ts';
+import type { MatchedTuple } from './tuples/matched-types.ts';
+import { namingOf } from './tuples/named-fields.ts';
 import type { Template } from './tuples/template.ts';
 import type { FieldTypes, FieldValues, NewValues, TupleType } from './tuples/tuple-type.ts';
-import type { GivenTuple, Storable, TagOrType, WithTag } from './tuples/typed.ts';
 import { fromStored, type Value, valueBytes, type Writable } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
 import { type HandlerFor, StreamWorker, type WorkerHost } from './workers/worker.ts';

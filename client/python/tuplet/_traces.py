@@ -2,7 +2,7 @@
 
 A process that is killed never exports its open spans. So each attempt begins with a span `claim`,
 which ends at once. It is the parent of the handler, the steps, the writes and the next jobs.
-client/src/calls/traces.ts writes the same spans.
+client/src/calls/opentelemetry.ts writes the same spans.
 """
 
 from __future__ import annotations

@@ -6,8 +6,8 @@
 import { randomBytes } from 'node:crypto';
 import { encodeValue, msOfDuration, type SecondsAndNanos } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { type Method, rejected } from '../base/caller.ts';
 import { TupletError } from '../base/error.ts';
+import { type Method, rejected } from '../base/error-call-site.ts';
 import {
   type CallOptions,
   type Checks,

@@ -3,7 +3,7 @@
  *
  * @module @tuplet/client/admin
  */
-export type { Copy, CopyOutcome, Original, SpaceCopies } from '../calls/copies.ts';
+export type { Copy, CopyOutcome, Original, SpaceCopies } from '../calls/write-copies.ts';
 export {
   type Access,
   type AccessToken,

@@ -2,6 +2,7 @@
 
 import type { TupletError } from '../base/error.ts';
 import { onAbort } from '../base/on-abort.ts';
+import { cancelled } from '../engine/client-errors.ts';
 import type { Engine } from '../engine/engine.ts';
 import {
   type CallName,
@@ -9,7 +10,6 @@ import {
   type OperationInput,
   type Responses,
 } from '../engine/operation.ts';
-import { cancelled } from '../engine/reasons.ts';
 import type { UnconfirmedListener } from '../heartbeat/last-receipts.ts';
 
 /** Converts a response to the result of its call. Throws DecodeError. */

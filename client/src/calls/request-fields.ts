@@ -19,8 +19,8 @@ import {
   type WaitOptions,
   type WriteManyOptions,
 } from '../base/options.ts';
-import { Union } from '../tuples/matched.ts';
-import { namingOf } from '../tuples/naming.ts';
+import { Union } from '../tuples/matched-types.ts';
+import { namingOf } from '../tuples/named-fields.ts';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import { toStoredFields, valueBytes, type Writable } from '../tuples/value.ts';
 

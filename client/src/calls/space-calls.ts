@@ -2,8 +2,8 @@
 
 import { manyMax } from '@tuplet/proto';
 import type { CommitResponse, TransactionInit } from '@tuplet/proto/contract';
-import { callerOf, failed, type Method, rejected } from '../base/caller.ts';
 import { TupletError } from '../base/error.ts';
+import { callerOf, failed, type Method, rejected } from '../base/error-call-site.ts';
 import {
   type CallOptions,
   type Checks,
@@ -14,17 +14,17 @@ import {
 import type { Engine } from '../engine/engine.ts';
 import type { EngineRandom } from '../engine/environment.ts';
 import type { CallName, Operation, Requests } from '../engine/operation.ts';
-import type { Location } from '../grpc/address.ts';
+import type { Location } from '../grpc/cluster-url.ts';
 import type { ServerStream, UnaryCall } from '../grpc/grpc-calls.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import type { UnconfirmedListener } from '../heartbeat/last-receipts.ts';
 import { converterOf, tupleOf } from '../tuples/answers.ts';
 import type { Converter } from '../tuples/template.ts';
 import { Call, type ReadResponse } from './call.ts';
+import { checkScope } from './nested-call-checks.ts';
+import { Traces } from './opentelemetry.ts';
 import { allMatches, type FindOptions, prepare, toSearch } from './request-fields.ts';
-import { checkScope } from './scopes.ts';
 import type { SpaceAddress } from './space-address.ts';
-import { Traces } from './traces.ts';
 
 /**
  * How many more calls to unknown spaces remember their caller. That is expensive, but the first

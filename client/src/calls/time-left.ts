@@ -3,7 +3,7 @@
 import { TupletError } from '../base/error.ts';
 import { onAbort } from '../base/on-abort.ts';
 import type { CallOptions } from '../base/options.ts';
-import { timedOut } from '../engine/reasons.ts';
+import { timedOut } from '../engine/client-errors.ts';
 import { pause } from '../grpc/pause.ts';
 
 /**

@@ -4,7 +4,7 @@
  */
 import { setImmediate } from 'node:timers';
 import type { TupletError } from '../base/error.ts';
-import { handlerScope, transactionScope } from './scopes.ts';
+import { handlerScope, transactionScope } from './nested-call-checks.ts';
 
 /** Undefined outside Node.js. */
 const hooks = globalThis.process?.getBuiltinModule?.('node:v8')?.promiseHooks;

@@ -7,8 +7,8 @@ import type {
   TransactionInit,
   WaitInit,
 } from '@tuplet/proto/contract';
-import { failed, type Method, rejected } from '../base/caller.ts';
 import { TupletError } from '../base/error.ts';
+import { failed, type Method, rejected } from '../base/error-call-site.ts';
 import {
   type CallOptions,
   type Checks,
@@ -24,11 +24,11 @@ import {
   type WriteManyOptions,
   writeManyChecks,
 } from '../base/options.ts';
+import { checkOutsideTransaction } from '../calls/nested-call-checks.ts';
 import { checkTuples, prepare, toDuration, tupleBytes } from '../calls/request-fields.ts';
-import { checkOutsideTransaction } from '../calls/scopes.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { unwinding } from '../calls/unwinding.ts';
-import { cannotWait, claimLost, tooLarge } from '../engine/reasons.ts';
+import { cannotWait, claimLost, tooLarge } from '../engine/client-errors.ts';
 import { pause } from '../grpc/pause.ts';
 import { shortReason, toComplete, toVersion, toWrites } from '../transactions/changes.ts';
 import type { TransactionRun } from '../transactions/run.ts';
@@ -39,7 +39,7 @@ import type { PreparedTemplate } from '../tuples/template.ts';
 import type { Claim, SleepOptions, WaitForOptions } from './claim.ts';
 import { type ClaimLink, type ClaimWorker, isAboutLaterChange, leavesClaim } from './claim-link.ts';
 import { Failure, Postponement } from './failure.ts';
-import { resultsIn } from './results.ts';
+import { resultsIn } from './returned-tuples.ts';
 import { type BegunStep, begunStepsOf, idempotencyKeyOf, Steps, stepKeyOf } from './steps.ts';
 import { Suspension, suspended } from './suspension.ts';
 

@@ -6,9 +6,9 @@ import type { Timestamp } from '@tuplet/proto';
 import type { CallOptions, FailOptions, RetryOptions, WriteManyOptions } from '../base/options.ts';
 import type { TransactionFunction } from '../transactions/transaction.ts';
 import type { Ending } from '../tuples/answers.ts';
-import type { MatchedTuple } from '../tuples/matched.ts';
+import type { WritableTuple } from '../tuples/argument-types.ts';
+import type { MatchedTuple } from '../tuples/matched-types.ts';
 import type { Template } from '../tuples/template.ts';
-import type { WritableTuple } from '../tuples/typed.ts';
 import type { BegunStep, Returned, StepResult } from './steps.ts';
 
 /** Options of `Claim.waitFor`. */

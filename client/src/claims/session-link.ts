@@ -5,7 +5,7 @@ import type { SettlementInit, SettleResponse, TransactionInit } from '@tuplet/pr
 import type { TupletError } from '../base/error.ts';
 import type { CallOptions } from '../base/options.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import { claimLost, jobCancelled } from '../engine/reasons.ts';
+import { claimLost, jobCancelled } from '../engine/client-errors.ts';
 import type { Session } from '../engine/session.ts';
 import { type ClaimKey, toVersion } from '../transactions/changes.ts';
 import { ActiveClaim, hasEnded } from './active-claim.ts';

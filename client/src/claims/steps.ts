@@ -4,10 +4,10 @@
  */
 import type { Float } from '@tuplet/proto';
 import type { StepInit, WaitInit } from '@tuplet/proto/contract';
-import { type Method, rejected } from '../base/caller.ts';
 import { errorFor, messageOf, TupletError } from '../base/error.ts';
+import { type Method, rejected } from '../base/error-call-site.ts';
 import { rejectOption } from '../base/options.ts';
-import { cannotWait } from '../engine/reasons.ts';
+import { cannotWait } from '../engine/client-errors.ts';
 import type { Step, TupleMeta } from '../tuples/answers.ts';
 import { decodeResult, encodeResult } from '../tuples/step-results.ts';
 import type { Writable } from '../tuples/value.ts';

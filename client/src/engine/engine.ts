@@ -2,13 +2,19 @@
 import { limits } from '@tuplet/proto';
 import type { AcknowledgeRequest } from '@tuplet/proto/contract';
 import { errorFor, type TupletError } from '../base/error.ts';
+import {
+  cancelled,
+  clientClosed,
+  closedWhileWaiting,
+  timedOut,
+  tooLarge,
+} from './client-errors.ts';
 import type { Cancel, EngineClock, EngineEnvironment } from './environment.ts';
-import { type LaneHost, OperationLane, openPerLaneMax } from './lane.ts';
 import { lateMs, suspectMs } from './link.ts';
 import { Links } from './links.ts';
 import { envelopeBytesMax, type Operation } from './operation.ts';
-import { Outcomes } from './outcomes.ts';
-import { cancelled, clientClosed, closedWhileWaiting, timedOut, tooLarge } from './reasons.ts';
+import { type LaneHost, OperationLane, openPerLaneMax } from './operation-lane.ts';
+import { Outcomes } from './retry-decisions.ts';
 import type { Session } from './session.ts';
 
 /**

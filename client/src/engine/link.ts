@@ -10,9 +10,9 @@ import {
   Topology,
 } from '@tuplet/proto/contract';
 import { errorFor, type TupletError } from '../base/error.ts';
+import { answerUnreadable } from './client-errors.ts';
 import type { Channel, EngineEnvironment } from './environment.ts';
 import { envelopeBytesMax, type Operation } from './operation.ts';
-import { answerUnreadable } from './reasons.ts';
 import { firstBytes, type SlowStart, undeliverable } from './slow-start.ts';
 
 /** If a server is silent for this many ms although it must answer soon, the client sends it a probe. */

@@ -11,8 +11,8 @@ import {
 } from '@tuplet/proto/contract';
 import type { TupletError } from '../base/error.ts';
 import type { Cancel } from './environment.ts';
-import type { OperationLane } from './lane.ts';
 import type { Link } from './link.ts';
+import type { OperationLane } from './operation-lane.ts';
 import type { Session } from './session.ts';
 import type { SharedCall } from './shared-call.ts';
 

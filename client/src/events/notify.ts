@@ -1,8 +1,8 @@
 /** Notifications (semantics §8): a stream of events that reconnects and resumes automatically. */
 
 import * as contract from '@tuplet/proto/contract';
-import { blamedOn, type Caller } from '../base/caller.ts';
 import { TupletError } from '../base/error.ts';
+import { blamedOn, type Caller } from '../base/error-call-site.ts';
 import { onAbort } from '../base/on-abort.ts';
 import {
   type Checks,
@@ -17,7 +17,7 @@ import {
 } from '../base/options.ts';
 import type { NotifyHost } from '../calls/space-calls.ts';
 import { backOffMs } from '../engine/back-off.ts';
-import { clientClosed } from '../engine/reasons.ts';
+import { clientClosed } from '../engine/client-errors.ts';
 import { readStream } from '../grpc/grpc-calls.ts';
 import { warnOfRetries } from '../grpc/retry-warning.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';

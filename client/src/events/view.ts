@@ -2,9 +2,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import { identityOfValue } from '@tuplet/proto';
 import { type Checks, callChecks, checkedFunction } from '../base/options.ts';
-import { clientClosed } from '../engine/reasons.ts';
+import { clientClosed } from '../engine/client-errors.ts';
 import { metaOf } from '../tuples/answers.ts';
-import { mismatchOf } from '../tuples/naming.ts';
+import { mismatchOf } from '../tuples/named-fields.ts';
 import { toStored, type Writable } from '../tuples/value.ts';
 import type { EventKind, SyncKind } from './event.ts';
 import type { Subscription } from './notify.ts';

@@ -22,7 +22,7 @@ import {
   shown,
 } from '../base/options.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import { Naming } from '../tuples/naming.ts';
+import { Naming } from '../tuples/named-fields.ts';
 import { isSchema } from '../tuples/schema.ts';
 import type { FieldDefinition, FieldTypes } from '../tuples/tuple-type.ts';
 import { fromStored, toStored, type Value, type Writable } from '../tuples/value.ts';

@@ -12,8 +12,8 @@ import { timerMsMax } from '@tuplet/proto';
 import { abortableAddress, watchSockets } from '@tuplet/proto/grpc-internals';
 import { TupletError } from '../base/error.ts';
 import { onAbort } from '../base/on-abort.ts';
-import { isSocket } from './address.ts';
 import { type CallEvents, GrpcCall } from './call.ts';
+import { isSocket } from './cluster-url.ts';
 import { streamEnded } from './errors.ts';
 
 /** Servers end a handshake after this many ms, so there is no use in waiting for longer. */

@@ -6,7 +6,7 @@ import { looksSecret } from '@tuplet/proto';
 import { unrefSockets } from '@tuplet/proto/grpc-internals';
 import { errorFor, messageOf } from '../base/error.ts';
 import { DialedClient } from './dialed-client.ts';
-import { type FileSource, hostOf, isToken, mayDial, type Security } from './security.ts';
+import { type FileSource, hostOf, isToken, mayDial, type Security } from './tls-and-tokens.ts';
 
 /** Creates the client's connections, with their certificates and the access token. */
 export class Dialer {

@@ -2,7 +2,7 @@
 import { type StatusObject, status } from '@grpc/grpc-js';
 import { decodeStatus, STATUS_TRAILER } from '@tuplet/proto';
 import { errorFor, type TupletError } from '../base/error.ts';
-import { errorOf } from '../engine/status.ts';
+import { errorOf } from '../engine/server-errors.ts';
 
 /** The codes that gRPC itself reports if a connection cannot be opened or breaks. */
 const brokenCodes: ReadonlySet<number> = new Set([

@@ -9,7 +9,7 @@ import {
 import { messageOf } from '../base/error.ts';
 import type { Lease } from '../engine/engine.ts';
 import { jumpMs, sharedMs } from '../grpc/clock.ts';
-import type { Security } from '../grpc/security.ts';
+import type { Security } from '../grpc/tls-and-tokens.ts';
 import { startThread } from './start-thread.ts';
 
 /** How often the two threads check each other, in ms. Shorter if the lease is under 10 s. */

@@ -4,7 +4,7 @@
  */
 import type { AcknowledgeRequest } from '@tuplet/proto/contract';
 import { sharedMs } from '../grpc/clock.ts';
-import type { Security } from '../grpc/security.ts';
+import type { Security } from '../grpc/tls-and-tokens.ts';
 import { startThread } from './start-thread.ts';
 
 /** The thread usually needs about 200 ms to start. */

@@ -1,7 +1,7 @@
 /** Cancels, deletes and redrives jobs of other clients, one by one or all that match a template. */
 import type { ChangeJobsRequestInit } from '@tuplet/proto/contract';
-import { callerOf, thrown } from '../base/caller.ts';
 import { TupletError } from '../base/error.ts';
+import { callerOf, thrown } from '../base/error-call-site.ts';
 import {
   type CancelOptions,
   type RedriveOptions,
@@ -14,7 +14,7 @@ import { prepare, toDuration } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { shortReason } from '../transactions/changes.ts';
 import { idOf, isVersion, metaOf, type TupleMeta, type TupleReference } from '../tuples/answers.ts';
-import { type MatchedTuple, Union } from '../tuples/matched.ts';
+import { type MatchedTuple, Union } from '../tuples/matched-types.ts';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import { type HistoryOptions, HistorySearch } from './history.ts';
 

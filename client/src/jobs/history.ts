@@ -11,8 +11,8 @@ import {
   timestampOfMs,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { blamedOn, type Caller } from '../base/caller.ts';
 import { TupletError } from '../base/error.ts';
+import { blamedOn, type Caller } from '../base/error-call-site.ts';
 import {
   type CallOptions,
   type Checks,

@@ -14,8 +14,8 @@ import { checkTuples, tupleBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { readPage } from '../grid/queries.ts';
 import { timestampOf } from '../tuples/answers.ts';
+import type { GivenTuple, Storable } from '../tuples/argument-types.ts';
 import { t } from '../tuples/template.ts';
-import type { GivenTuple, Storable } from '../tuples/typed.ts';
 import type { Value } from '../tuples/value.ts';
 
 /** When a schedule runs: a cron expression, or an interval in ms. */

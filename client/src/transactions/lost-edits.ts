@@ -1,7 +1,7 @@
 /** Finds a habit from ORMs: a transaction assigns to a field of a tuple that it has read, and does not put it. */
 import { isDeepStrictEqual } from 'node:util';
 import { warnOnce } from '../base/warn-once.ts';
-import { firstField, mismatchOf } from '../tuples/naming.ts';
+import { firstField, mismatchOf } from '../tuples/named-fields.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 

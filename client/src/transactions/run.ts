@@ -1,8 +1,8 @@
 /** One run of a transaction's function: sends its reads, and collects their checks and its changes. */
 import { decodeValue, type Float, manyMax } from '@tuplet/proto';
 import { AggregateKind, type ChangeInit, type TransactionInit } from '@tuplet/proto/contract';
-import { failed, type Method, rejected, thrown } from '../base/caller.ts';
 import { errorFor, TupletError } from '../base/error.ts';
+import { failed, type Method, rejected, thrown } from '../base/error-call-site.ts';
 import {
   type CallOptions,
   type CancelOptions,
@@ -40,7 +40,7 @@ import { unwinding } from '../calls/unwinding.ts';
 import type { Requests, Responses } from '../engine/operation.ts';
 import { pause } from '../grpc/pause.ts';
 import { metaOf, tupleOf, tuplesByKey } from '../tuples/answers.ts';
-import { namingOf } from '../tuples/naming.ts';
+import { namingOf } from '../tuples/named-fields.ts';
 import { fromStored, type Value } from '../tuples/value.ts';
 import type { ClaimKey } from './changes.ts';
 import {

@@ -2,11 +2,11 @@
 import type { ChangeInit, CommitResponse, TransactionInit, WaitInit } from '@tuplet/proto/contract';
 import { errorFor, TupletError } from '../base/error.ts';
 import { rejectOption, shown, timeoutOf } from '../base/options.ts';
+import { transactionScope } from '../calls/nested-call-checks.ts';
 import { toDuration } from '../calls/request-fields.ts';
-import { transactionScope } from '../calls/scopes.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import { timedOut } from '../engine/reasons.ts';
-import { Matcher, Rest, Union } from '../tuples/matched.ts';
+import { timedOut } from '../engine/client-errors.ts';
+import { Matcher, Rest, Union } from '../tuples/matched-types.ts';
 import { type Interruption, TransactionRun, type Waiting } from './run.ts';
 import type { TransactOptions } from './transaction.ts';
 

@@ -11,10 +11,10 @@ import type {
   WriteManyOptions,
   WriteOptions,
 } from '../base/options.ts';
-import type { MatchedTuple } from '../tuples/matched.ts';
+import type { GivenTuple, Storable, TagOrType, WithTag } from '../tuples/argument-types.ts';
+import type { MatchedTuple } from '../tuples/matched-types.ts';
 import type { Template } from '../tuples/template.ts';
 import type { Named, NewValues } from '../tuples/tuple-type.ts';
-import type { GivenTuple, Storable, TagOrType, WithTag } from '../tuples/typed.ts';
 import type { Value, Writable } from '../tuples/value.ts';
 import type { ClaimKey } from './changes.ts';
 

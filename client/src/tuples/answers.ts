@@ -17,12 +17,12 @@ import type {
 } from '@tuplet/proto/contract';
 import { errorFor } from '../base/error.ts';
 import { stateNumbers, type TupleState } from '../base/options.ts';
-import { newMark } from './mark.ts';
-import { namingOf } from './naming.ts';
+import type { TupleVersion } from './argument-types.ts';
+import { newMark } from './hidden-data.ts';
+import { namingOf } from './named-fields.ts';
 import { decodeResult } from './step-results.ts';
 import type { Converter } from './template.ts';
 import type { Named } from './tuple-type.ts';
-import type { TupleVersion } from './typed.ts';
 import { fromStored, type Value, type Writable } from './value.ts';
 import type { Written } from './written.ts';
 

@@ -5,7 +5,7 @@
 import { isDate } from 'node:util/types';
 import { decodeValue, limits, Timestamp } from '@tuplet/proto';
 import { checked, errorFor } from '../base/error.ts';
-import { namingOf, restoredNaming } from './naming.ts';
+import { namingOf, restoredNaming } from './named-fields.ts';
 import { dateOf, fromStored, isRecord, type Value, valueBytes } from './value.ts';
 
 const date = 'tuplet/date';

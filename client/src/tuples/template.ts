@@ -37,7 +37,7 @@ import {
   Rest,
   type SameFamily,
   Union,
-} from './matched.ts';
+} from './matched-types.ts';
 import { isSchema } from './schema.ts';
 import { toStored, type Value, type Writable } from './value.ts';
 

@@ -1,6 +1,6 @@
-/** The types of tuples with named fields. `Space.define` infers them, and naming.ts implements them. */
+/** The types of tuples with named fields. `Space.define` infers them, and named-fields.ts implements them. */
 import type { KindName, Timestamp } from '@tuplet/proto';
-import type { Matcher, Nullable, Union } from './matched.ts';
+import type { Matcher, Nullable, Union } from './matched-types.ts';
 import type { StandardSchema } from './schema.ts';
 import type { Writable } from './value.ts';
 

@@ -15,10 +15,10 @@ import {
 } from '@tuplet/proto/contract';
 import { errorFor, TupletError } from '../base/error.ts';
 import { backOffMs } from '../engine/back-off.ts';
+import { clientClosed, tooLarge } from '../engine/client-errors.ts';
 import type { EngineRandom } from '../engine/environment.ts';
-import { clientClosed, tooLarge } from '../engine/reasons.ts';
+import { errorOf } from '../engine/server-errors.ts';
 import { type PacedRequest, SlowStart, undeliverable } from '../engine/slow-start.ts';
-import { errorOf } from '../engine/status.ts';
 import type { CallEvents } from '../grpc/call.ts';
 import type { WorkChannel } from '../grpc/connection.ts';
 import { warnOfRetries } from '../grpc/retry-warning.ts';

@@ -8,17 +8,17 @@ import type {
 } from '@tuplet/proto/contract';
 import { messageOf, TupletError } from '../base/error.ts';
 import type { CallOptions } from '../base/options.ts';
+import type { HandlerScope } from '../calls/nested-call-checks.ts';
+import { tagOf } from '../calls/opentelemetry.ts';
 import { isTupleList } from '../calls/request-fields.ts';
-import type { HandlerScope } from '../calls/scopes.ts';
 import { timeLeft, withinTimeout } from '../calls/time-left.ts';
-import { tagOf } from '../calls/traces.ts';
 import { ActiveClaim } from '../claims/active-claim.ts';
 import type { ClaimCalls } from '../claims/claim-calls.ts';
 import { type ClaimLink, type ClaimWorker, leavesClaim } from '../claims/claim-link.ts';
 import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
 import type { Suspension } from '../claims/suspension.ts';
 import { pause } from '../grpc/pause.ts';
-import { firstField, mismatchOf } from '../tuples/naming.ts';
+import { firstField, mismatchOf } from '../tuples/named-fields.ts';
 import type { ResumingStream } from './resuming-stream.ts';
 import type { WorkerOptions } from './worker-options.ts';
 

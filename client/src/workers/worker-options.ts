@@ -1,6 +1,6 @@
 /** What a program sees of a worker: its handler, its options and its methods. */
 import type { Claim } from '../claims/claim.ts';
-import type { WritableTuple } from '../tuples/typed.ts';
+import type { WritableTuple } from '../tuples/argument-types.ts';
 
 /** The tuples that a handler returns, if any. */
 export type Results = readonly WritableTuple[] | undefined;

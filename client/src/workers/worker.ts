@@ -4,8 +4,8 @@ import { setImmediate } from 'node:timers';
 import { encodeTemplate, Fifo, manyMax, readStatus } from '@tuplet/proto';
 import type { Assignment, ClaimToken, WorkStartInit } from '@tuplet/proto/contract';
 import type { Admin } from '../admin/admin.ts';
-import { blamedOn, type Caller } from '../base/caller.ts';
 import { TupletError } from '../base/error.ts';
+import { blamedOn, type Caller } from '../base/error-call-site.ts';
 import {
   type Checks,
   checkedCount,
@@ -17,17 +17,17 @@ import {
   rejectOption,
 } from '../base/options.ts';
 import { warnOnce } from '../base/warn-once.ts';
+import { type HandlerScope, handlerScope } from '../calls/nested-call-checks.ts';
 import { toDuration } from '../calls/request-fields.ts';
-import { type HandlerScope, handlerScope } from '../calls/scopes.ts';
 import type { ActiveClaim } from '../claims/active-claim.ts';
 import { type ClaimCalls, toClaimOptions } from '../claims/claim-calls.ts';
 import { BatchFailure, Failure, Postponement } from '../claims/failure.ts';
+import { claimLost } from '../engine/client-errors.ts';
 import type { Lease } from '../engine/engine.ts';
-import { claimLost } from '../engine/reasons.ts';
-import { errorOf } from '../engine/status.ts';
+import { errorOf } from '../engine/server-errors.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { tupleOf } from '../tuples/answers.ts';
-import { mismatchOf } from '../tuples/naming.ts';
+import { mismatchOf } from '../tuples/named-fields.ts';
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';
 import { type BatchHandler, runBatch } from './batch.ts';
 import { ResumingStream, type StreamHost } from './resuming-stream.ts';

@@ -2,7 +2,7 @@
 import { fieldPaths } from '@tuplet/proto';
 import type { SpaceId } from '../../src/base/ids.ts';
 import { noLimit, plainDefinition } from '../../src/core/partition/grid/definition.ts';
-import { described } from '../../src/core/partition/jobs/described.ts';
+import { described } from '../../src/core/partition/jobs/describe-tuples.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import type { Definition } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';

@@ -5,7 +5,7 @@ import type { Mutant } from './table.ts';
 
 const cluster = 'server/dist/src/core/cluster';
 const node = 'server/dist/src/node';
-const close = `${partition}/splits/close.js`;
+const close = `${partition}/splits/close-child.js`;
 const merge = `${partition}/splits/merge.js`;
 const lineage = `${cluster}/lineage.js`;
 
@@ -142,7 +142,7 @@ export const mergeMutants: readonly Mutant[] = [
   ...killedBy('server/dist/test/layout/merges.test.js', [
     one(
       'M8: a closed partition is removed with its history',
-      'server/dist/src/core/partition-leader/splits/closing.js',
+      'server/dist/src/core/partition-leader/splits/close-for-merge.js',
       '&& !hasHistory',
       '',
     ),

@@ -2,7 +2,7 @@
 import { life, one, partition } from './shop-table.ts';
 import type { Mutant } from './table.ts';
 
-const effects = `${partition}/jobs/effects.js`;
+const effects = `${partition}/jobs/apply-effects.js`;
 
 export const payoutMutants: readonly Mutant[] = [
   one(
@@ -13,7 +13,7 @@ export const payoutMutants: readonly Mutant[] = [
   ),
   one(
     'a debounced job finishes its run with the new tuple',
-    `${partition}/jobs/described.js`,
+    `${partition}/jobs/describe-tuples.js`,
     ', bytes: input }',
     ' }',
   ),

@@ -5,7 +5,7 @@ import type { Edit, Mutant } from './table.ts';
 const election = 'server/dist/src/core/raft/election.js';
 const log = 'server/dist/src/core/raft/log.js';
 const membership = 'server/dist/src/core/raft/membership.js';
-const progress = 'server/dist/src/core/raft/progress.js';
+const progress = 'server/dist/src/core/raft/follower-progress.js';
 const node = 'server/dist/src/core/raft/raft-node.js';
 const replication = 'server/dist/src/core/raft/replication.js';
 const state = 'server/dist/src/core/raft/state.js';
@@ -258,12 +258,12 @@ const changes: readonly Mutant[] = [
     'a simple change replaces two voters',
     [
       {
-        file: 'server/dist/src/core/raft/change.js',
+        file: 'server/dist/src/core/raft/configuration-change.js',
         find: "if (movedVoters(from.voters, draft.voters) > 1)\n        return rejected('more than one voter');",
         replace: '',
       },
       {
-        file: 'server/dist/src/core/raft/change.js',
+        file: 'server/dist/src/core/raft/configuration-change.js',
         find: 'return transition !== Transition.auto || steps.length > 1;',
         replace: 'return transition !== Transition.auto;',
       },

@@ -164,7 +164,7 @@ export const splitMutants: readonly Mutant[] = [
   ),
   one(
     'a stream lists the tuples of a child again',
-    `${node}/calls/notify/relatives.js`,
+    `${node}/calls/notify/follow-splits.js`,
     'position: 0, listed, layout, sides };',
     'position: 0, listed: 0, layout, sides };',
   ),
@@ -332,13 +332,13 @@ export const splitMutants: readonly Mutant[] = [
     ),
     one(
       'G4: each partition gets the whole limit',
-      `${leader}/splits/shares.js`,
+      `${leader}/splits/limit-shares.js`,
       'grant.share ?? queue.definition.total',
       'queue.definition.total',
     ),
     one(
       'G4: a share grows while others use more than the limit',
-      `${leader}/splits/limiter.js`,
+      `${leader}/splits/total-limiter.js`,
       'Math.min(target, kept + more)',
       'target',
     ),

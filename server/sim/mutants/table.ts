@@ -60,7 +60,7 @@ const snapshotter = 'server/dist/src/node/replicas/snapshots/snapshotter.js';
 const notifyStart = 'server/dist/src/node/calls/notify/notify-start.js';
 const ownSessions = 'server/dist/src/node/calls/router/sessions/node-sessions.js';
 const ownTake = 'server/dist/src/node/calls/router/takes/sessionless-take.js';
-const clientOutcomes = 'client/dist/src/engine/outcomes.js';
+const clientOutcomes = 'client/dist/src/engine/retry-decisions.js';
 const clientSession = 'client/dist/src/engine/session.js';
 
 function one(name: string, file: string, find: string, replace: string, profile?: Profile): Mutant {

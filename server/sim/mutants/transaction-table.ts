@@ -3,11 +3,11 @@ import { leader, partition } from './shop-table.ts';
 import { type Edit, type Mutant, tested } from './table.ts';
 
 const commit = `${partition}/transactions/commit.js`;
-const effects = `${partition}/jobs/effects.js`;
+const effects = `${partition}/jobs/apply-effects.js`;
 const intents = `${partition}/store/intents.js`;
 const finder = `${leader}/tuples/free-match-finder.js`;
 const coordinator = `${leader}/transactions/coordinator.js`;
-const openReads = `${leader}/context/open-reads.js`;
+const openReads = `${leader}/context/open-transaction-reads.js`;
 const participant = `${leader}/transactions/participant.js`;
 const reads = `${leader}/tuples/reads.js`;
 const procedures = 'server/dist/src/node/calls/router/procedures';

@@ -2,13 +2,13 @@
  * Changes the configurations of a cluster's partitions: adds, promotes, moves and removes replicas.
  */
 import type { PartitionId } from '../../src/base/ids.ts';
-import { type ChangeStep, StepKind, Transition } from '../../src/core/raft/change.ts';
 import {
   type Configuration,
   isJoint,
   isVoter,
   membersOf,
 } from '../../src/core/raft/configuration.ts';
+import { type ChangeStep, StepKind, Transition } from '../../src/core/raft/configuration-change.ts';
 import { noBytes } from '../../src/core/raft/message.ts';
 import type { Prng } from '../../test/prng.ts';
 import type { RunRecord } from '../run-record.ts';

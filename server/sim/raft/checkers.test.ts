@@ -1,8 +1,8 @@
 /** Shows each checker a forbidden event and an allowed one. */
 import test from 'ava';
-import { StepKind, Transition } from '../../src/core/raft/change.ts';
-import { encodeChange } from '../../src/core/raft/change-codec.ts';
 import { type Configuration, configurationOf } from '../../src/core/raft/configuration.ts';
+import { StepKind, Transition } from '../../src/core/raft/configuration-change.ts';
+import { encodeChange } from '../../src/core/raft/configuration-change-codec.ts';
 import {
   Entry,
   EntryKind,

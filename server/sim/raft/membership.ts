@@ -1,7 +1,12 @@
 /** Changes of a group's membership, and the removal of old replicas. */
 
-import { type Change, type ChangeStep, StepKind, Transition } from '../../src/core/raft/change.ts';
 import { isJoint, membersOf } from '../../src/core/raft/configuration.ts';
+import {
+  type Change,
+  type ChangeStep,
+  StepKind,
+  Transition,
+} from '../../src/core/raft/configuration-change.ts';
 import { noBytes } from '../../src/core/raft/message.ts';
 import type { Prng } from '../../test/prng.ts';
 import type { RaftGroup } from './group.ts';

@@ -4,7 +4,7 @@
  */
 import { encodeTemplate, encodeTuple, encodeValue, fieldPaths, type Value } from '@tuplet/proto';
 import { plainDefinition } from '../../src/core/partition/grid/definition.ts';
-import { described } from '../../src/core/partition/jobs/described.ts';
+import { described } from '../../src/core/partition/jobs/describe-tuples.ts';
 import { untakenStates } from '../../src/core/partition/store/rows.ts';
 import {
   commitOf,

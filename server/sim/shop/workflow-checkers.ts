@@ -1,7 +1,7 @@
 /** The rules for the space `pipelines`. They also count the paths that a run has reached. DESIGN.md lists them. */
 
 import { partitionOf, type SpaceId } from '../../src/base/ids.ts';
-import { described } from '../../src/core/partition/jobs/described.ts';
+import { described } from '../../src/core/partition/jobs/describe-tuples.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import type { RunRecord } from '../run-record.ts';

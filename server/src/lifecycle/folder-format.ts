@@ -2,7 +2,7 @@
 
 import type { Disk } from '../base/environment.ts';
 import { FormatError } from '../base/format-error.ts';
-import { readIdentity } from '../node/storage/identity.ts';
+import { readIdentity } from '../node/storage/log-identity.ts';
 import { checkSnapshotFormat } from '../node/storage/snapshot-file.ts';
 import { snapshotFolder } from '../node/storage/snapshot-name.ts';
 import { readNodeIdentity } from './identity.ts';

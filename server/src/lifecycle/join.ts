@@ -7,7 +7,7 @@ import type { Clock, Disk, Random } from '../base/environment.ts';
 import { dataFormat } from '../base/format-error.ts';
 import { type NodeId, randomId } from '../base/ids.ts';
 import type { JoinOutcome } from '../node/network/connections/join-request.ts';
-import { hasIdentity } from '../node/storage/identity.ts';
+import { hasIdentity } from '../node/storage/log-identity.ts';
 import { hasSegments } from '../node/storage/segments.ts';
 import { removeStorage } from '../node/storage/storage.ts';
 import { StartError } from '../node/system/start-error.ts';

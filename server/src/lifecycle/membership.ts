@@ -44,7 +44,7 @@ import { finishUpgrade } from './finish-upgrade.ts';
 import type { NodeLog } from './log-node-events.ts';
 import { grownStart, type NodeStart } from './node-start.ts';
 import { type NodeInfoOptions, publishNodeInfo } from './publish-node-info.ts';
-import { rejoinProblem } from './rejoin.ts';
+import { rejoinProblem } from './rejoin-after-damage.ts';
 import { retire } from './retire.ts';
 import { StaleDataCheck } from './stale-data-check.ts';
 

@@ -9,7 +9,7 @@ import { StartError } from '../node/system/start-error.ts';
 import { type InitialMemberKey, readNodeIdentity } from './identity.ts';
 import { Bootstrapper } from './initial-members.ts';
 import { begun, expelled, type JoinedIdentity, type JoinOptions, join } from './join.ts';
-import { rejoin } from './rejoin.ts';
+import { rejoin } from './rejoin-after-damage.ts';
 
 /**
  * Pause between join requests while the initial members of a new cluster search for each other, in

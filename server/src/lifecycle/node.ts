@@ -23,8 +23,8 @@ import type { Diagnostics } from '../edge/admin/admin-streams.ts';
 import type { ClusterPorts } from '../edge/admin/cluster-admin.ts';
 import { Gateway, type GatewayLimits, type GatewayOptions } from '../edge/gateway/gateway.ts';
 import { Alarms } from '../edge/monitoring/alarms.ts';
+import type { Pages } from '../edge/monitoring/http-port.ts';
 import { Monitor } from '../edge/monitoring/monitor.ts';
-import type { Pages } from '../edge/monitoring/operator-port.ts';
 import { historyPage, type PageSources } from '../node/calls/history-page.ts';
 import { DroppedSpaces } from '../node/calls/router/dropped-spaces.ts';
 import { Router } from '../node/calls/router/router.ts';
@@ -78,8 +78,8 @@ import {
   type StartEnvironment,
 } from './node-start.ts';
 import { peerPortOpener } from './open-peer-port.ts';
-import { damageIn } from './rejoin.ts';
-import { recordStart } from './starts.ts';
+import { damageIn } from './rejoin-after-damage.ts';
+import { recordStart } from './start-record.ts';
 
 /**
  * How long a node waits at shutdown for its disk, in ms. A hung disk must not prevent the process

@@ -1,6 +1,6 @@
-import { applyChange, type Change } from '../../src/core/raft/change.ts';
-import { decodeChange, encodeChange } from '../../src/core/raft/change-codec.ts';
 import { type Configuration, isVoter } from '../../src/core/raft/configuration.ts';
+import { applyChange, type Change } from '../../src/core/raft/configuration-change.ts';
+import { decodeChange, encodeChange } from '../../src/core/raft/configuration-change-codec.ts';
 import { becomeFollower } from '../../src/core/raft/election.ts';
 import {
   logChange,

@@ -1,3 +1,4 @@
+import { emptyConfiguration } from '../../src/core/raft/configuration.ts';
 import {
   type ChangeOutcome,
   type ChangeRejection,
@@ -5,9 +6,8 @@ import {
   changeSimply,
   enterJoint,
   leaveJoint,
-} from '../../src/core/raft/change.ts';
-import { emptyConfiguration } from '../../src/core/raft/configuration.ts';
-import { Tracker } from '../../src/core/raft/progress.ts';
+} from '../../src/core/raft/configuration-change.ts';
+import { Tracker } from '../../src/core/raft/follower-progress.ts';
 import { parseSteps } from './change-notation.ts';
 import type { Directive } from './data-driven.ts';
 import { configurationText, progressText } from './printers.ts';

@@ -1,5 +1,9 @@
 /** Configuration changes in the notation of the public cases. */
-import { type Change, type ChangeStep, StepKind } from '../../src/core/raft/change.ts';
+import {
+  type Change,
+  type ChangeStep,
+  StepKind,
+} from '../../src/core/raft/configuration-change.ts';
 
 const letters: Readonly<Record<string, StepKind>> = {
   v: StepKind.voter,

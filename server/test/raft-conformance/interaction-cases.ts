@@ -1,8 +1,8 @@
-import { Transition } from '../../src/core/raft/change.ts';
 import { configurationOf } from '../../src/core/raft/configuration.ts';
+import { Transition } from '../../src/core/raft/configuration-change.ts';
+import { ProgressState } from '../../src/core/raft/follower-progress.ts';
 import type { ProposeOutcome } from '../../src/core/raft/membership.ts';
 import { noBytes, noReplica } from '../../src/core/raft/message.ts';
-import { ProgressState } from '../../src/core/raft/progress.ts';
 import { Role } from '../../src/core/raft/state.ts';
 import type { CaseOptions } from './case-node.ts';
 import { oldChangeContext, parseSteps } from './change-notation.ts';

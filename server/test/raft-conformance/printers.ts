@@ -1,7 +1,8 @@
 /** Prints the state and the messages of a replica in the format of the public cases. */
 
-import { decodeChange } from '../../src/core/raft/change-codec.ts';
 import { type Configuration, isVoter } from '../../src/core/raft/configuration.ts';
+import { decodeChange } from '../../src/core/raft/configuration-change-codec.ts';
+import { type Progress, ProgressState } from '../../src/core/raft/follower-progress.ts';
 import {
   type Entry,
   EntryKind,
@@ -10,7 +11,6 @@ import {
   MessageKind,
   type Snapshot,
 } from '../../src/core/raft/message.ts';
-import { type Progress, ProgressState } from '../../src/core/raft/progress.ts';
 import type { RaftStatus } from '../../src/core/raft/raft-node.ts';
 import { Role } from '../../src/core/raft/state.ts';
 import type { AppendWork, CaseReady, SoftState, StableMark } from './case-node.ts';

@@ -3,7 +3,7 @@ import type { Known } from '../../src/cli/console/api.ts';
 import { consoleCalls } from '../../src/cli/console/calls.ts';
 import { completionsOf, patternsFor } from '../../src/cli/console/completions.ts';
 import { Feed } from '../../src/cli/console/feed.ts';
-import { parseTemplate } from '../../src/cli/language/language.ts';
+import { parseTemplate } from '../../src/cli/language/parse.ts';
 import { startHouse } from '../contract/house.ts';
 
 const known: Known = {

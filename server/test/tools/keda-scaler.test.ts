@@ -3,7 +3,7 @@ import { on } from 'node:events';
 import { credentials, Client as GrpcClient, status } from '@grpc/grpc-js';
 import test, { type ExecutionContext } from 'ava';
 import protobuf from 'protobufjs';
-import { parseTemplate } from '../../src/cli/language/language.ts';
+import { parseTemplate } from '../../src/cli/language/parse.ts';
 import { type ScalerOptions, startScaler } from '../../src/cli/scaler/keda-scaler.ts';
 import { startTestNode } from '../../src/lifecycle/test-node.ts';
 import { Authority } from '../transport/authority.ts';

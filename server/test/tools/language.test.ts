@@ -11,7 +11,7 @@ import { templateBytes } from '@tuplet/client/internal';
 import test from 'ava';
 import fc from 'fast-check';
 import { formatTuple } from '../../src/cli/language/format.ts';
-import { LanguageError, parseTemplate, parseTuple } from '../../src/cli/language/language.ts';
+import { LanguageError, parseTemplate, parseTuple } from '../../src/cli/language/parse.ts';
 import { templateSource } from '../../src/cli/language/template-source.ts';
 import { valueFromJson, valueToJson } from '../../src/cli/language/value-json.ts';
 import { printable } from '../../src/cli/terminal/terminal.ts';

@@ -6,7 +6,7 @@ import { connect, t as m } from '@tuplet/client';
 import { templateBytes } from '@tuplet/client/internal';
 import test from 'ava';
 import { formatTemplate } from '../../src/cli/language/format-template.ts';
-import { parseFields, templateIn, tupleIn, typeText } from '../../src/cli/language/named.ts';
+import { parseFields, templateIn, tupleIn, typeText } from '../../src/cli/language/named-fields.ts';
 import { startRealTimeNode } from '../example.ts';
 import { runCommand } from '../process/command.ts';
 

@@ -4,7 +4,7 @@ import { TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { waitingIn } from '../../src/cli/jobs/waiting-calls.ts';
 import { formatTemplate } from '../../src/cli/language/format-template.ts';
-import { parseTemplate } from '../../src/cli/language/language.ts';
+import { parseTemplate } from '../../src/cli/language/parse.ts';
 import { startNode } from '../../src/lifecycle/node.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { jobs, startHouse } from '../contract/house.ts';

@@ -4,7 +4,7 @@ import { metaOf, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { type Work, work } from '../../src/cli/commands/work-command.ts';
 import { shareOptions } from '../../src/cli/connection/client-command.ts';
-import { parseTemplate } from '../../src/cli/language/language.ts';
+import { parseTemplate } from '../../src/cli/language/parse.ts';
 import { type House, startHouse } from '../contract/house.ts';
 
 interface Started {

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { TupletError } from '../../base/error.ts';
-import { timedOut } from '../../engine/reasons.ts';
+import { timedOut } from '../../engine/client-errors.ts';
 import { SpaceAddress } from '../space-address.ts';
 
 test('a space is addressed by name until its id and epoch are known', async (t) => {

@@ -1,6 +1,6 @@
 import { Metadata, status } from '@grpc/grpc-js';
 import test from 'ava';
-import { errorOf } from '../../engine/status.ts';
+import { errorOf } from '../../engine/server-errors.ts';
 import { errorOfStatus } from '../errors.ts';
 
 test('a service that lacks a method is not Tuplet, so the connection counts as lost', (t) => {

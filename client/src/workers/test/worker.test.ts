@@ -10,7 +10,7 @@ import {
   type WorkResponseInit,
 } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
-import { callerOf } from '../../base/caller.ts';
+import { callerOf } from '../../base/error-call-site.ts';
 import { Failure } from '../../claims/failure.ts';
 import type { CallEvents } from '../../grpc/call.ts';
 import { streamEnded } from '../../grpc/errors.ts';

@@ -5,7 +5,7 @@ import type { Access } from '@tuplet/client/admin';
 import { defined } from '../../base/defined.ts';
 import type { Session } from '../connection/client-command.ts';
 import { redefine } from '../language/definitions.ts';
-import { parseTuple } from '../language/language.ts';
+import { parseTuple } from '../language/parse.ts';
 import { say } from '../terminal/terminal.ts';
 import { accessWith, type Change, changesOf, problemsIn } from './changes.ts';
 import type { Item, SpaceEntry } from './cluster-file.ts';

@@ -7,7 +7,7 @@ import { spaceNameProblem, spaceSettingsProblem } from '../../core/cluster/space
 import { accessProblem } from '../../edge/access/users-and-roles.ts';
 import { isPlain, optionsText, tagsText } from '../language/definitions.ts';
 import { formatValue } from '../language/format.ts';
-import { parseTuple } from '../language/language.ts';
+import { parseTuple } from '../language/parse.ts';
 import type { Item, RoleEntry, SpaceEntry } from './cluster-file.ts';
 import type { Content } from './content.ts';
 import { definitionProblem } from './definition-problem.ts';

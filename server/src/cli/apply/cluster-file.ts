@@ -12,15 +12,15 @@ import { isCollection, isNode, isPair, LineCounter, parseAllDocuments } from 'ya
 import type { Definition } from '../language/definitions.ts';
 import { parseField, parseRate } from '../language/definitions.ts';
 import { formatValue } from '../language/format.ts';
-import { LanguageError, parseTuple } from '../language/language.ts';
-import { parseFields } from '../language/named.ts';
+import { parseFields } from '../language/named-fields.ts';
+import { LanguageError, parseTuple } from '../language/parse.ts';
 import {
   formatDuration,
   parseCount,
   parseDuration,
   parseNames,
   parseSize,
-} from '../terminal/duration.ts';
+} from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 
 export interface SpaceEntry extends SpaceQuotas {

@@ -5,7 +5,7 @@ import { doneBytesDefault, failuresMaxDefault, limits, rightNames } from '@tuple
 import { Document, isScalar, visit } from 'yaml';
 import { isPlain } from '../language/definitions.ts';
 import { formatTuple } from '../language/format.ts';
-import { formatDuration } from '../terminal/duration.ts';
+import { formatDuration } from '../terminal/durations-and-sizes.ts';
 import type { RoleEntry, SpaceEntry, UserEntry } from './cluster-file.ts';
 
 /** All spaces, roles and users of a cluster, with all their settings. */

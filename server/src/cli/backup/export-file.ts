@@ -14,7 +14,7 @@ import {
 import { BackupError } from '../../base/backup-error.ts';
 import type { SpaceId, TupleId } from '../../base/ids.ts';
 import { routingOf } from '../../core/cluster/space-checks.ts';
-import { removesTuple } from '../../core/partition/jobs/effects.ts';
+import { removesTuple } from '../../core/partition/jobs/apply-effects.ts';
 import { closeOnDispose, fileMode } from '../../node/system/make-folders.ts';
 import type { Effect, SpaceDefinition } from '../../schema/gen/log.ts';
 import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';

@@ -20,11 +20,11 @@ import {
   loadLastCopy,
   RecoveredState,
 } from '../../node/replicas/recovery/recover-replicas.ts';
-import { spilledIn } from '../../node/replicas/repair/records.ts';
+import { spilledIn } from '../../node/replicas/repair/file-records.ts';
 import { withRecords } from '../../node/replicas/snapshots/snapshot-records.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
 import { FileStore, unpackRecord } from '../../node/storage/file-store.ts';
-import { type KeptGroup, NothingToSurvey, survey } from '../../node/storage/survey.ts';
+import { type KeptGroup, NothingToSurvey, survey } from '../../node/storage/survey-folder.ts';
 import { HostDisk } from '../../node/system/disk.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import { readChildContents } from '../../schema/gen/snapshot.ts';

@@ -2,7 +2,7 @@
 import { type FileHandle, open, readdir, rm, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { BackupError } from '../../base/backup-error.ts';
-import { removesTuple } from '../../core/partition/jobs/effects.ts';
+import { removesTuple } from '../../core/partition/jobs/apply-effects.ts';
 import { fileMode, makeFolders, syncFile } from '../../node/system/make-folders.ts';
 import { version } from '../../node/system/version.ts';
 import { encodeManifest, type GroupFile, type Manifest, manifestName } from './manifest.ts';

@@ -11,7 +11,7 @@ import type {
 import { groupsText } from '@tuplet/proto';
 import { exitCodes } from '../../base/exit-codes.ts';
 import { table } from '../language/output.ts';
-import { formatAge, formatSize } from '../terminal/duration.ts';
+import { formatAge, formatSize } from '../terminal/durations-and-sizes.ts';
 import { say } from '../terminal/terminal.ts';
 import {
   distinctAlarms,

@@ -11,7 +11,7 @@ import {
   withClient,
 } from '../connection/client-command.ts';
 import { instant } from '../language/output.ts';
-import { parseLimit } from '../terminal/duration.ts';
+import { parseLimit } from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 import { say } from '../terminal/terminal.ts';
 

@@ -12,9 +12,9 @@ import {
 } from '../connection/client-command.ts';
 import { testOf } from '../jobs/failures.ts';
 import { type Action, changeEach, isCancellable, readAll, type Version } from '../jobs/find.ts';
-import { rejectLoneTag, templateIn } from '../language/named.ts';
+import { rejectLoneTag, templateIn } from '../language/named-fields.ts';
 import { tupleStates } from '../language/output.ts';
-import { parseCount, parseDuration, parseTime } from '../terminal/duration.ts';
+import { parseCount, parseDuration, parseTime } from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 import { agrees, say, unaskedMax } from '../terminal/terminal.ts';
 import { parseValue } from './key-commands.ts';

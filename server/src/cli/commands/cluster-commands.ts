@@ -35,9 +35,9 @@ import {
   unitsOf,
 } from '../cluster-status/machines.ts';
 import { clientCommand, examples, type Session, withClient } from '../connection/client-command.ts';
-import { parseTuple } from '../language/language.ts';
+import { parseTuple } from '../language/parse.ts';
 import { dialArgument, parseReplicas } from '../serve/cluster-options.ts';
-import { parseCount } from '../terminal/duration.ts';
+import { parseCount } from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 import { pause } from '../terminal/pause.ts';
 import { say } from '../terminal/terminal.ts';

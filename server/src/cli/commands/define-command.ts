@@ -23,9 +23,9 @@ import {
   redefine,
 } from '../language/definitions.ts';
 import { formatTuple } from '../language/format.ts';
-import { parseTuple } from '../language/language.ts';
-import { parseFields } from '../language/named.ts';
-import { parseCount } from '../terminal/duration.ts';
+import { parseFields } from '../language/named-fields.ts';
+import { parseTuple } from '../language/parse.ts';
+import { parseCount } from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 
 /** What the operator has named. 0, false and an empty text remove an option. */

@@ -11,10 +11,10 @@ import {
   examples,
   withClient,
 } from '../connection/client-command.ts';
-import { parseTemplate } from '../language/language.ts';
-import { expandTag } from '../language/named.ts';
-import { quoted } from '../language/quoted.ts';
-import { parseCount } from '../terminal/duration.ts';
+import { expandTag } from '../language/named-fields.ts';
+import { parseTemplate } from '../language/parse.ts';
+import { quoted } from '../language/shell-quote.ts';
+import { parseCount } from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 import { say } from '../terminal/terminal.ts';
 

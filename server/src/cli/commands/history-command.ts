@@ -13,10 +13,10 @@ import {
 } from '../connection/client-command.ts';
 import { momentsOf, valuesFor } from '../jobs/finished-jobs.ts';
 import { formatTuple } from '../language/format.ts';
-import { rejectLoneTag, templateIn } from '../language/named.ts';
+import { rejectLoneTag, templateIn } from '../language/named-fields.ts';
 import { instant, shortened, table } from '../language/output.ts';
 import { valueToJson } from '../language/value-json.ts';
-import { formatAge, parseCount, parseNames, parseTime } from '../terminal/duration.ts';
+import { formatAge, parseCount, parseNames, parseTime } from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 import { agrees, printed, say, unaskedMax } from '../terminal/terminal.ts';
 

@@ -13,14 +13,14 @@ import type { Command } from 'commander';
 import { exitCodes } from '../../base/exit-codes.ts';
 import { clientCommand, examples, type Session, withClient } from '../connection/client-command.ts';
 import { keyTemplate } from '../jobs/by-key.ts';
-import { type Cause, causeOfWait } from '../jobs/causes.ts';
 import { clientsOf, ifDenied, readById, readSomeWith, writtenMsOf } from '../jobs/find.ts';
 import { idleWorkers, kindsOf } from '../jobs/kinds.ts';
 import { endingText, finishedSteps, inputText, resultText } from '../jobs/progress.ts';
-import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent.ts';
+import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent-events.ts';
 import { sayTagHints } from '../jobs/tag-hints.ts';
 import { placeOf } from '../jobs/wait-queues.ts';
 import { waitText } from '../jobs/wait-text.ts';
+import { type Cause, causeOfWait } from '../jobs/why-jobs-wait.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
 import { formatTemplate } from '../language/format-template.ts';
 import {
@@ -31,8 +31,8 @@ import {
   tupleJson,
   tupleStates,
 } from '../language/output.ts';
-import { quoted } from '../language/quoted.ts';
-import { ageText } from '../terminal/duration.ts';
+import { quoted } from '../language/shell-quote.ts';
+import { ageText } from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 import { say } from '../terminal/terminal.ts';
 import { finishedJson, finishedStory } from './history-command.ts';

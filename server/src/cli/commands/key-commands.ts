@@ -4,10 +4,10 @@ import type { Command } from 'commander';
 import { defined } from '../../base/defined.ts';
 import { exitCodes } from '../../base/exit-codes.ts';
 import { clientCommand, examples, withClient } from '../connection/client-command.ts';
-import { parseTuple } from '../language/language.ts';
-import { tupleIn } from '../language/named.ts';
+import { tupleIn } from '../language/named-fields.ts';
 import { instant, showTuple } from '../language/output.ts';
-import { parseDuration, parseLimit } from '../terminal/duration.ts';
+import { parseTuple } from '../language/parse.ts';
+import { parseDuration, parseLimit } from '../terminal/durations-and-sizes.ts';
 
 /** In ms. */
 interface PutTimes {

@@ -14,11 +14,11 @@ import { type Command, Option } from 'commander';
 import { defined } from '../../base/defined.ts';
 import { clientCommand, examples, withClient } from '../connection/client-command.ts';
 import { formatTuple } from '../language/format.ts';
-import { templateIn } from '../language/named.ts';
+import { templateIn } from '../language/named-fields.ts';
 import { type Format, instant, shortened, tupleJson } from '../language/output.ts';
 import { valueToJson } from '../language/value-json.ts';
 import { writable } from '../run/decode-template.ts';
-import { parseNames } from '../terminal/duration.ts';
+import { parseNames } from '../terminal/durations-and-sizes.ts';
 import { printed } from '../terminal/terminal.ts';
 
 const kinds: readonly EventKind[] = [

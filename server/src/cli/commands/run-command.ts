@@ -11,7 +11,12 @@ import {
   shareOptions,
 } from '../connection/client-command.ts';
 import { Supervisor } from '../run/supervisor.ts';
-import { parseCount, parseDuration, parseLimit, parseSize } from '../terminal/duration.ts';
+import {
+  parseCount,
+  parseDuration,
+  parseLimit,
+  parseSize,
+} from '../terminal/durations-and-sizes.ts';
 import { watchSignals, whenInterruptedAgain } from '../terminal/signals.ts';
 import { print, say } from '../terminal/terminal.ts';
 

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createSecureContext } from 'node:tls';
 import { type Command, InvalidArgumentError } from 'commander';
 import { type ClientOptions, clientCommand, examples, run } from '../connection/client-command.ts';
-import { parseTemplate } from '../language/language.ts';
+import { parseTemplate } from '../language/parse.ts';
 import type { ScalerOptions } from '../scaler/keda-scaler.ts';
 import { UsageError } from '../terminal/exit.ts';
 

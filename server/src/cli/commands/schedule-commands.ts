@@ -21,13 +21,13 @@ import {
   withClient,
 } from '../connection/client-command.ts';
 import { readSome } from '../jobs/find.ts';
-import { type AnyEvent, endKinds } from '../jobs/recent.ts';
+import { type AnyEvent, endKinds } from '../jobs/recent-events.ts';
 import { scheduleChanges, whenText } from '../jobs/schedules.ts';
 import { formatTuple } from '../language/format.ts';
-import { tupleIn } from '../language/named.ts';
+import { tupleIn } from '../language/named-fields.ts';
 import { instant, shortened, tupleStates } from '../language/output.ts';
 import { valueToJson } from '../language/value-json.ts';
-import { parseDuration } from '../terminal/duration.ts';
+import { parseDuration } from '../terminal/durations-and-sizes.ts';
 import { say } from '../terminal/terminal.ts';
 import { statusOf } from './job-command.ts';
 

@@ -34,7 +34,7 @@ import {
   processPeerPortsAbove,
   processPortsDefault,
 } from '../serve-processes/plan.ts';
-import { parseCount, parseDuration, parseSize } from '../terminal/duration.ts';
+import { parseCount, parseDuration, parseSize } from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 import { watchSignals } from '../terminal/signals.ts';
 import { print, say } from '../terminal/terminal.ts';

@@ -14,7 +14,7 @@ import {
   parseCount,
   parseDuration,
   parseSize,
-} from '../terminal/duration.ts';
+} from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 
 export function addSpaceCommands(program: Command): void {

@@ -13,7 +13,7 @@ import {
   run,
   type Session,
 } from '../connection/client-command.ts';
-import { parseDuration } from '../terminal/duration.ts';
+import { parseDuration } from '../terminal/durations-and-sizes.ts';
 import { explain } from '../terminal/exit.ts';
 import { pause } from '../terminal/pause.ts';
 import { say } from '../terminal/terminal.ts';

@@ -34,11 +34,11 @@ import {
   run,
   type Session,
 } from '../connection/client-command.ts';
-import { StuckFinder, type StuckWork } from '../jobs/causes.ts';
 import { poll } from '../jobs/cluster-sample.ts';
 import { idleWorkers, kindsOf } from '../jobs/kinds.ts';
+import { StuckFinder, type StuckWork } from '../jobs/why-jobs-wait.ts';
 import { shortened, table } from '../language/output.ts';
-import { formatAge, parseDuration } from '../terminal/duration.ts';
+import { formatAge, parseDuration } from '../terminal/durations-and-sizes.ts';
 import { explain } from '../terminal/exit.ts';
 import { pause } from '../terminal/pause.ts';
 import { Screen } from '../terminal/terminal.ts';

@@ -16,10 +16,15 @@ import {
 import { parseField } from '../language/definitions.ts';
 import { formatValue } from '../language/format.ts';
 import { kindNames } from '../language/matcher.ts';
-import { positionIn, templateIn, tupleIn } from '../language/named.ts';
+import { positionIn, templateIn, tupleIn } from '../language/named-fields.ts';
 import { instant, showTuple, type Tuple, tupleStates } from '../language/output.ts';
 import { valueToJson } from '../language/value-json.ts';
-import { parseCount, parseDuration, parseLimit, parseNames } from '../terminal/duration.ts';
+import {
+  parseCount,
+  parseDuration,
+  parseLimit,
+  parseNames,
+} from '../terminal/durations-and-sizes.ts';
 import { explain, UsageError } from '../terminal/exit.ts';
 import { printed, say } from '../terminal/terminal.ts';
 

@@ -14,9 +14,9 @@ import { ifDenied } from '../jobs/find.ts';
 import { sayTagHints } from '../jobs/tag-hints.ts';
 import { queueStory, type ShownQueue, shownQueue } from '../jobs/wait-queues.ts';
 import { waitingIn } from '../jobs/waiting-calls.ts';
-import { templateIn } from '../language/named.ts';
+import { templateIn } from '../language/named-fields.ts';
 import { shortened, table } from '../language/output.ts';
-import { formatAge } from '../terminal/duration.ts';
+import { formatAge } from '../terminal/durations-and-sizes.ts';
 import { say } from '../terminal/terminal.ts';
 
 export function addWaiting(program: Command): void {

@@ -13,11 +13,11 @@ import {
   type Session,
 } from '../connection/client-command.ts';
 import { formatTuple } from '../language/format.ts';
-import { templateIn } from '../language/named.ts';
+import { templateIn } from '../language/named-fields.ts';
 import { shortened, type Tuple, tupleJson } from '../language/output.ts';
 import { valueFromJson } from '../language/value-json.ts';
 import { runCommand, SpawnError } from '../terminal/command-process.ts';
-import { parseCount, parseLimit } from '../terminal/duration.ts';
+import { parseCount, parseLimit } from '../terminal/durations-and-sizes.ts';
 import { whenInterruptedAgain } from '../terminal/signals.ts';
 import { say } from '../terminal/terminal.ts';
 

@@ -4,7 +4,7 @@ import { timerMsMax } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
 import { exitCodes } from '../../base/exit-codes.ts';
 import { type Format, table } from '../language/output.ts';
-import { parseLimit } from '../terminal/duration.ts';
+import { parseLimit } from '../terminal/durations-and-sizes.ts';
 import { explain } from '../terminal/exit.ts';
 import { whenInterrupted } from '../terminal/signals.ts';
 import { print, say } from '../terminal/terminal.ts';

@@ -2,11 +2,11 @@
 import type { EventKind, TupleState } from '@tuplet/client';
 import type { PartitionTag } from '@tuplet/client/admin';
 import type { RatedLoad } from '../cluster-status/rates.ts';
-import type { Cause, StuckWork } from '../jobs/causes.ts';
 import type { FailureGroup, Filter } from '../jobs/failures.ts';
 import type { Kind } from '../jobs/kinds.ts';
 import type { JobPlace, ShownQueue } from '../jobs/wait-queues.ts';
 import type { ShownCalls } from '../jobs/waiting-calls.ts';
+import type { Cause, StuckWork } from '../jobs/why-jobs-wait.ts';
 import type { ShownJob, ShownJobs, WantedJobs } from './history.ts';
 
 /** The cluster at one moment. The server sends it every two seconds. */

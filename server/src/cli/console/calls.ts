@@ -9,7 +9,7 @@ import {
   type Writable,
 } from '@tuplet/client';
 import { defined } from '../../base/defined.ts';
-import { causeOfWait } from '../jobs/causes.ts';
+import { compared, type Mismatch, mismatchOf } from '../jobs/explain-mismatch.ts';
 import {
   type Action,
   changeEach,
@@ -19,12 +19,12 @@ import {
   type Version,
 } from '../jobs/find.ts';
 import { readDefinitions } from '../jobs/held-back.ts';
-import { compared, type Mismatch, mismatchOf } from '../jobs/mismatch.ts';
 import { scheduleChanges, whenText } from '../jobs/schedules.ts';
 import { placeOf, shownQueue } from '../jobs/wait-queues.ts';
+import { causeOfWait } from '../jobs/why-jobs-wait.ts';
 import { definitionText } from '../language/definitions.ts';
 import { formatTuple } from '../language/format.ts';
-import { namedDefinitionOf, typeText } from '../language/named.ts';
+import { namedDefinitionOf, typeText } from '../language/named-fields.ts';
 import { shortened, type Tuple } from '../language/output.ts';
 import { UsageError } from '../terminal/exit.ts';
 import type { ConsoleCalls, Table } from './api.ts';

@@ -1,9 +1,9 @@
 /** Creates the command and the program that find the tuples on a page, or do what its buttons do. */
 import { metaOf, type TupleState } from '@tuplet/client';
 import { defaultServer } from '../connection/client-command.ts';
-import { parseTemplate } from '../language/language.ts';
 import { tupleStates } from '../language/output.ts';
-import { quoted } from '../language/quoted.ts';
+import { parseTemplate } from '../language/parse.ts';
+import { quoted } from '../language/shell-quote.ts';
 import { templateSource } from '../language/template-source.ts';
 import type { Code, ConsoleCalls, Search } from './api.ts';
 import { alternativesMax } from './completions.ts';

@@ -8,14 +8,14 @@ import { headOf, hintsOf } from '../cluster-status/cluster-status.ts';
 import type { ClusterSample } from '../cluster-status/rates.ts';
 import { ratedLoads } from '../cluster-status/rates.ts';
 import { slownesses, slowProblems } from '../cluster-status/slow-nodes.ts';
-import { StuckFinder } from '../jobs/causes.ts';
 import { poll } from '../jobs/cluster-sample.ts';
 import { type IdleWorker, idleWorkers, kindsOf, termsOf } from '../jobs/kinds.ts';
 import { shownCalls } from '../jobs/waiting-calls.ts';
+import { StuckFinder } from '../jobs/why-jobs-wait.ts';
 import { explain } from '../terminal/exit.ts';
 import { pause } from '../terminal/pause.ts';
 import type { News, Sample } from './api.ts';
-import { Charted } from './series.ts';
+import { Charted } from './chart-series.ts';
 import { shownNodes, shownPartitions } from './shown-cluster.ts';
 
 /** Time between two samples, in ms. */

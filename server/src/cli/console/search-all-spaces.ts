@@ -3,7 +3,7 @@ import { type Client, metaOf, TupletError, t, type Writable } from '@tuplet/clie
 import type { RatedLoad } from '../cluster-status/rates.ts';
 import { failureGroups } from '../jobs/failures.ts';
 import { ifDenied, readById, readSomeWith } from '../jobs/find.ts';
-import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent.ts';
+import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent-events.ts';
 import { formatTuple } from '../language/format.ts';
 import { countedStates, tupleStates } from '../language/output.ts';
 import type { ConsoleCalls } from './api.ts';

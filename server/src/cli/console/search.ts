@@ -9,14 +9,14 @@ import {
 } from '@tuplet/client';
 import { templateBytes } from '@tuplet/client/internal';
 import { keyOf, type Value } from '@tuplet/proto';
+import { compare, patternsOf } from '../jobs/explain-mismatch.ts';
 import { testOf } from '../jobs/failures.ts';
 import { readSome, readSomeWith, writtenMsOf } from '../jobs/find.ts';
 import { tuplesOf } from '../jobs/kinds.ts';
-import { compare, patternsOf } from '../jobs/mismatch.ts';
 import { formatValue } from '../language/format.ts';
 import { kindOfValue } from '../language/format-template.ts';
 import { kindNames } from '../language/matcher.ts';
-import { positionalText } from '../language/named.ts';
+import { positionalText } from '../language/named-fields.ts';
 import { type Tuple, tupleStates } from '../language/output.ts';
 import type { Counts, JobOrder, Known, Order, Search } from './api.ts';
 import { alternativesMax, isTemplate, patternsFor } from './completions.ts';

@@ -10,7 +10,7 @@ import {
 import { byMachine, numbersOf, presentNodes } from '../cluster-status/machines.ts';
 import { type ClusterSample, durationText, latencies, slowestMs } from '../cluster-status/rates.ts';
 import type { Slowness } from '../cluster-status/slow-nodes.ts';
-import { formatSize } from '../terminal/duration.ts';
+import { formatSize } from '../terminal/durations-and-sizes.ts';
 import type { ShownNode, ShownPartition } from './api.ts';
 
 /** Latencies are unknown without an earlier sample, `before`. */

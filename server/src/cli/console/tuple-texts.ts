@@ -1,8 +1,8 @@
 /** Tuples and templates as texts for the pages. */
 import { type Template, t, type Writable } from '@tuplet/client';
 import { formatValue } from '../language/format.ts';
-import { parseTemplate } from '../language/language.ts';
 import type { Tuple } from '../language/output.ts';
+import { parseTemplate } from '../language/parse.ts';
 
 /** Maximum length of a field or a reason in a list, in characters. */
 export const listedLength = 160;

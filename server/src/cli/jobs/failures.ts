@@ -1,7 +1,7 @@
 /** Groups failed jobs by their reason, and selects jobs by reason and age. */
 import { metaOf, type Space, type Template } from '@tuplet/client';
 import type { Tuple } from '../language/output.ts';
-import { midnightMs } from '../terminal/duration.ts';
+import { midnightMs } from '../terminal/durations-and-sizes.ts';
 import { readAll, writtenMsOf } from './find.ts';
 
 /** Length of a cause, in characters. */

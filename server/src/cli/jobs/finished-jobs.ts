@@ -1,6 +1,6 @@
 /** Finds finished jobs by a word, and tells what happened to them. */
 import type { FinishedJob, JobOutcome, Timestamp, Writable } from '@tuplet/client';
-import { LanguageError, parseTuple } from '../language/language.ts';
+import { LanguageError, parseTuple } from '../language/parse.ts';
 import { finishedSteps, resultText } from './progress.ts';
 
 /** The values that a word can stand for. For example, 17 can be a number or a text. */

@@ -8,7 +8,7 @@ import {
 } from '@tuplet/client';
 import { templateBytes } from '@tuplet/client/internal';
 import { holdsBack } from '../language/definitions.ts';
-import { compare, patternsOf } from './mismatch.ts';
+import { compare, patternsOf } from './explain-mismatch.ts';
 
 /** How long to wait for the servers, in ms. */
 const timeoutMs = 5_000;

@@ -3,7 +3,7 @@ import type { ClusterDescription, SpaceLoad, TagLoad, WaitingCalls } from '@tupl
 import { type CompiledPattern, scheduleTag } from '@tuplet/proto';
 import type { ClusterSample } from '../cluster-status/rates.ts';
 import { countedStates } from '../language/output.ts';
-import { patternsOf, tagsIn } from './mismatch.ts';
+import { patternsOf, tagsIn } from './explain-mismatch.ts';
 
 /** The takes of one client that wait with the same template. */
 export interface IdleWorker extends Pick<WaitingCalls, 'space' | 'calls'> {

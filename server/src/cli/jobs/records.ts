@@ -7,7 +7,7 @@ import {
   TupletError,
   t,
 } from '@tuplet/client';
-import { combine } from '../language/language.ts';
+import { combine } from '../language/parse.ts';
 import { tagTest } from './held-back.ts';
 
 export interface Records {

@@ -2,7 +2,7 @@
 import { type Schedule, type Space, type Timestamp, TupletError } from '@tuplet/client';
 import type { When } from '@tuplet/client/internal';
 import { instant } from '../language/output.ts';
-import { formatDuration } from '../terminal/duration.ts';
+import { formatDuration } from '../terminal/durations-and-sizes.ts';
 
 /** A changed schedule is listed only when a server has started it, usually after a few round trips. */
 const pauseTriesMax = 100;

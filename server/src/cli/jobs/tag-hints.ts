@@ -2,10 +2,10 @@
 import { type Client, type Template, t } from '@tuplet/client';
 import { similarTags, similarUnclaimedTag, tagHint, templateBytes } from '@tuplet/client/internal';
 import { say } from '../terminal/terminal.ts';
-import { ifUnanswered } from './causes.ts';
+import { patternsOf, tagsIn } from './explain-mismatch.ts';
 import { tagTest } from './held-back.ts';
 import { idleWorkers } from './kinds.ts';
-import { patternsOf, tagsIn } from './mismatch.ts';
+import { ifUnanswered } from './why-jobs-wait.ts';
 
 /**
  * Prints hints for a space, or for all. Names only the workers that miss tuples of the template. Servers list tags

@@ -5,8 +5,8 @@ import { allMatchers } from '@tuplet/proto';
 import { formatValue } from '../language/format.ts';
 import { formatTemplate, valueIn } from '../language/format-template.ts';
 import { shortened, type Tuple, table } from '../language/output.ts';
-import { ageText } from '../terminal/duration.ts';
-import { type Compared, compare, mismatchOf, patternsOf } from './mismatch.ts';
+import { ageText } from '../terminal/durations-and-sizes.ts';
+import { type Compared, compare, mismatchOf, patternsOf } from './explain-mismatch.ts';
 
 /** A typing error never heals, so it is named early, in ms. */
 const typoMs = 2_000;

@@ -10,8 +10,8 @@ import type { Field } from '@tuplet/client/internal';
 import { fieldNamePattern, parseFieldPath, parseRate as rateOf, rateText } from '@tuplet/proto';
 import { InvalidArgumentError } from 'commander';
 import { formatTuple, formatValue } from './format.ts';
-import { typeText } from './named.ts';
-import { quoted } from './quoted.ts';
+import { typeText } from './named-fields.ts';
+import { quoted } from './shell-quote.ts';
 import { valueToJson } from './value-json.ts';
 
 /** A definition whose fields are a list, as servers return them. */

@@ -1,6 +1,6 @@
 /** Prints tuples and values as they are typed on the command line. */
 import { Float, Timestamp, type Writable } from '@tuplet/client';
-import { parseTuple } from './language.ts';
+import { parseTuple } from './parse.ts';
 
 /** Formats a tuple so that `parseTuple` returns the same fields. */
 export function formatTuple(fields: readonly Writable[]): string {

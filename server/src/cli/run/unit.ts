@@ -1,7 +1,7 @@
 /** Keeps the processes of one unit running: starts, restarts, replaces and stops them. */
 
 import { RestartBackoff } from '../terminal/child-processes.ts';
-import { formatSize } from '../terminal/duration.ts';
+import { formatSize } from '../terminal/durations-and-sizes.ts';
 import type { Child, StartChild } from './child.ts';
 import { type Assignment, type Report, startMsMax } from './messages.ts';
 import { type Backlog, type Change, Scaling, type ScalingLimits } from './scaling.ts';

@@ -11,7 +11,7 @@ import { templateBytes } from '@tuplet/client/internal';
 import { compileTemplate, isProblem, shortMessage } from '@tuplet/proto';
 import { runnableMax } from '../jobs/held-back.ts';
 import { formatTemplate } from '../language/format-template.ts';
-import { LanguageError, parseTemplate } from '../language/language.ts';
+import { LanguageError, parseTemplate } from '../language/parse.ts';
 import { pause } from '../terminal/pause.ts';
 import { kedaService, type TriggerMetadata } from './keda-messages.ts';
 

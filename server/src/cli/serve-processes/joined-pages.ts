@@ -1,6 +1,7 @@
 /** Joins the health checks and metrics of all processes of a server, for its one HTTP port. */
+
+import { notFound, type Page } from '../../edge/monitoring/http-port.ts';
 import { collect, values } from '../../edge/monitoring/metric.ts';
-import { notFound, type Page } from '../../edge/monitoring/operator-port.ts';
 
 /** What the HTTP port needs of a process. */
 export interface PagedProcess {

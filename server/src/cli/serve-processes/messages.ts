@@ -1,5 +1,5 @@
 /** The messages between the supervisor of a server and its processes. */
-import type { Page } from '../../edge/monitoring/operator-port.ts';
+import type { Page } from '../../edge/monitoring/http-port.ts';
 import type { StartPlace } from '../../lifecycle/start-failure.ts';
 import type { GroupPlacement } from '../../schema/gen/map.ts';
 import type { FirstNames, ProcessOptions } from './plan.ts';

@@ -2,7 +2,7 @@
 import { resolve } from 'node:path';
 import { exitCodes } from '../../base/exit-codes.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
-import type { Pages } from '../../edge/monitoring/operator-port.ts';
+import type { Pages } from '../../edge/monitoring/http-port.ts';
 import type { RunningNode } from '../../lifecycle/node.ts';
 import { explainStart } from '../../lifecycle/start-failure.ts';
 import { memoryTaken } from '../../node/system/memory-limit.ts';

@@ -1,6 +1,6 @@
 /** The supervisor's side of one running process: its messages, its state and its end. */
 import { exitCodes } from '../../base/exit-codes.ts';
-import type { Page } from '../../edge/monitoring/operator-port.ts';
+import type { Page } from '../../edge/monitoring/http-port.ts';
 import { Subprocess } from '../terminal/child-processes.ts';
 import {
   type Order,

@@ -8,7 +8,7 @@ import { addressOf } from '../../base/address.ts';
 import { present } from '../../base/assert.ts';
 import { defined } from '../../base/defined.ts';
 import { exitCodes } from '../../base/exit-codes.ts';
-import { OperatorPort } from '../../edge/monitoring/operator-port.ts';
+import { OperatorPort } from '../../edge/monitoring/http-port.ts';
 import { checkFolderFormat } from '../../lifecycle/folder-format.ts';
 import {
   deleteFolder,

@@ -5,7 +5,7 @@ import { isLoopback } from '../../base/address.ts';
 import { defined } from '../../base/defined.ts';
 import type { AccessOptions, ClientTlsOptions } from '../../lifecycle/client-security.ts';
 import type { NodeOptions } from '../../lifecycle/node.ts';
-import { parseCount } from '../terminal/duration.ts';
+import { parseCount } from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 
 /**

@@ -17,7 +17,7 @@ import {
 } from '../../base/limits.ts';
 import { isNodeName } from '../../core/cluster/nodes.ts';
 import type { ClusterOptions } from '../../lifecycle/node.ts';
-import { parseCount, parseDuration } from '../terminal/duration.ts';
+import { parseCount, parseDuration } from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 import type { ServeOptions } from './serve-options.ts';
 

@@ -18,7 +18,7 @@ import type { ClusterMap } from './cluster-map.ts';
 import { countMachines, mayShareMachine, shareMachine } from './machines.ts';
 import { crowdsMachine, isMoving, mapGroup, stayingOf, withJoining } from './placements.ts';
 import { bestBy } from './rendezvous.ts';
-import type { Room } from './room.ts';
+import type { RoomForReplicas } from './room-for-replicas.ts';
 
 /**
  * Maximum number of replicas that move at the same time in a cluster. Each move copies a whole
@@ -48,7 +48,7 @@ export interface MoveBlockers {
    */
   readonly failed: ReadonlyMap<NodeId, ReadonlySet<GroupId>>;
   /** Which nodes can take which replicas. Without it, the plan only tells whether a move is due. */
-  readonly room?: Room;
+  readonly room?: RoomForReplicas;
 }
 
 const noBlockers: MoveBlockers = { stuck: new Set(), unled: new Set(), failed: new Map() };

@@ -33,9 +33,9 @@ import { rejected } from '../../schema/rejections.ts';
 import { callWork } from './entry-work.ts';
 import { applyDefine } from './grid/define.ts';
 import { writeBlocker } from './grid/key-checks.ts';
+import { resolve } from './jobs/apply-effects.ts';
 import { cancelOrDelete, changeJobs } from './jobs/cancel.ts';
-import { handedTuple } from './jobs/described.ts';
-import { resolve } from './jobs/effects.ts';
+import { handedTuple } from './jobs/describe-tuples.ts';
 import {
   admitsTake,
   buryJobs,
@@ -61,7 +61,7 @@ import type { OperationOutcome, Outcome } from './outcome.ts';
 import { type ChangeResult, handedBytes, resultBytes } from './sessions/sessions.ts';
 import { setClock } from './set-clock.ts';
 import { deliver, settle, stepsRejection } from './settle.ts';
-import { applyClose } from './splits/close.ts';
+import { applyClose } from './splits/close-child.ts';
 import { forward } from './splits/forward.ts';
 import { applyMerge } from './splits/merge.ts';
 import { applySplit } from './splits/split.ts';

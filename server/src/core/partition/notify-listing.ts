@@ -4,7 +4,7 @@ import { notifyMessageBytes } from '../../base/limits.ts';
 import type { EventsOutcome, Listing, TupleSlice } from '../../schema/gen/coordination.ts';
 import type { EventPlace, StoredTuple } from '../../schema/gen/results.ts';
 import { placeOf } from './events/event-codec.ts';
-import { answerBytes, described } from './jobs/described.ts';
+import { answerBytes, described } from './jobs/describe-tuples.ts';
 import type { PartitionState } from './partition-state.ts';
 import { noRow, type Row } from './store/rows.ts';
 

@@ -13,7 +13,7 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { SettledResult } from '../../schema/gen/results.ts';
 import type { GridParts } from './grid/definitions.ts';
-import { resolve } from './jobs/effects.ts';
+import { resolve } from './jobs/apply-effects.ts';
 import {
   beginWait,
   canRevive,

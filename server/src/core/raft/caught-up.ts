@@ -1,5 +1,5 @@
 import { caughtUpEntriesMax } from '../../base/limits.ts';
-import { ProgressState } from './progress.ts';
+import { ProgressState } from './follower-progress.ts';
 import type { RaftStatus } from './raft-node.ts';
 
 /**

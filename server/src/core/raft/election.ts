@@ -4,9 +4,9 @@
  */
 import { assert } from '../../base/assert.ts';
 import { votersOf } from './configuration.ts';
+import { Ballot } from './follower-progress.ts';
 import { noteLeaving } from './membership.ts';
 import { Entry, EntryKind, Message, MessageKind, noBytes, noReplica } from './message.ts';
-import { Ballot } from './progress.ts';
 import { broadcastAppend, tellCommitted } from './replication.ts';
 import { type RaftState, Role } from './state.ts';
 

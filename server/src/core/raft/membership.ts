@@ -8,15 +8,16 @@
  * starts no election, and a change of more than one voter uses a joint configuration.
  */
 import { assert } from '../../base/assert.ts';
+import { assertConfiguration, type Configuration, isJoint, isVoter } from './configuration.ts';
 import {
   applyChange,
   type Change,
   type ChangeRejection,
   leavesJoint,
   Transition,
-} from './change.ts';
-import { decodeChange, encodeChange } from './change-codec.ts';
-import { assertConfiguration, type Configuration, isJoint, isVoter } from './configuration.ts';
+} from './configuration-change.ts';
+import { decodeChange, encodeChange } from './configuration-change-codec.ts';
+import type { Progress } from './follower-progress.ts';
 import {
   Entry,
   EntryKind,
@@ -26,7 +27,6 @@ import {
   noReplica,
   type Snapshot,
 } from './message.ts';
-import type { Progress } from './progress.ts';
 import { broadcastAppend, maybeCommit, sendAppend, sendTimeoutNow } from './replication.ts';
 import { type RaftState, Role } from './state.ts';
 

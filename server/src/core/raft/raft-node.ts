@@ -1,9 +1,10 @@
 import { assert } from '../../base/assert.ts';
-import type { Change } from './change.ts';
-import { encodeChange } from './change-codec.ts';
 import type { Configuration } from './configuration.ts';
+import type { Change } from './configuration-change.ts';
+import { encodeChange } from './configuration-change-codec.ts';
 import { isContradiction } from './contradiction.ts';
 import { becomeFollower, type CampaignOutcome, campaign } from './election.ts';
+import { type Progress, ProgressState } from './follower-progress.ts';
 import type { Unwritten } from './log.ts';
 import {
   applyChangeEntry,
@@ -26,8 +27,7 @@ import {
   noReplica,
 } from './message.ts';
 import type { RaftOptions } from './options.ts';
-import { type Progress, ProgressState } from './progress.ts';
-import type { AnsweredRead, ReadAnswer } from './reads.ts';
+import type { AnsweredRead, ReadAnswer } from './read-index.ts';
 import {
   acknowledgeOwn,
   broadcastHeartbeat,

@@ -3,8 +3,8 @@
  * not confirm entries or a snapshot (Raft §5.3).
  */
 import { assert } from '../../base/assert.ts';
+import { type Progress, ProgressState } from './follower-progress.ts';
 import { entriesBytes, Message, MessageKind, noEntries, noReplica } from './message.ts';
-import { type Progress, ProgressState } from './progress.ts';
 import type { RaftState } from './state.ts';
 
 /** Leader: sends each follower the entries that it needs, or at least the commit index. */

@@ -2,11 +2,11 @@
 import { assert } from '../../base/assert.ts';
 import type { Random } from '../../base/environment.ts';
 import type { Configuration } from './configuration.ts';
+import { type Progress, ProgressState, Tracker } from './follower-progress.ts';
 import { RaftLog, type StoredLog } from './log.ts';
 import { type Message, MessageKind, noReplica } from './message.ts';
 import { assertOptions, type RaftOptions } from './options.ts';
-import { type Progress, ProgressState, Tracker } from './progress.ts';
-import { ReadQueue } from './reads.ts';
+import { ReadQueue } from './read-index.ts';
 
 /**
  * The role of a replica. A pre-candidate asks whether it could win an election, without changing
@@ -36,7 +36,7 @@ function drawNumber(random: Random): number {
 
 /**
  * The whole state of a replica. `raft-node.ts` has the interface for callers. The other files in
- * this folder contain functions that use the state: `election.ts`, `replication.ts`, `reads.ts`,
+ * this folder contain functions that use the state: `election.ts`, `replication.ts`, `read-index.ts`,
  * `membership.ts` and `step.ts`.
  *
  * Term, vote and log are saved through Readys. Everything else is lost in a restart.

@@ -9,7 +9,7 @@ import { accessPollMs } from '../../base/limits.ts';
 import { type Failure, isFailure, noMapLeader } from '../../schema/failure.ts';
 import { Accounts, type QuotaMap } from './accounts.ts';
 import { type AdminTokens, hashOf } from './admin-tokens.ts';
-import { Caller } from './caller.ts';
+import { Caller } from './caller-rights.ts';
 import type { JsonWebTokens } from './json-web-tokens.ts';
 import { type KnownToken, type Permissions, UsersAndRoles } from './users-and-roles.ts';
 

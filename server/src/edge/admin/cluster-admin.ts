@@ -24,7 +24,7 @@ import { noDetails, type StatusDetails } from '../../node/network/requests/handl
 import { type Failure, invalid, isFailure } from '../../schema/failure.ts';
 import type { Full, NodeStatus, SpaceLoad } from '../../schema/gen/coordination.ts';
 import type { GroupPlacement, NodeRecord, NodeState, ReplicaRole } from '../../schema/gen/map.ts';
-import type { Caller } from '../access/caller.ts';
+import type { Caller } from '../access/caller-rights.ts';
 import { positive } from '../codecs/decode-fields.ts';
 import { RejectedError } from '../codecs/rejected.ts';
 import type { AdminMethods } from './admin.ts';

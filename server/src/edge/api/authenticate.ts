@@ -13,11 +13,11 @@ import type { Request } from '../../node/calls/router/context/request.ts';
 import type { GrpcCall } from '../../node/network/connections/raw-grpc-calls.ts';
 import { type Failure, isFailure } from '../../schema/failure.ts';
 import type { AdmittedCall } from '../access/access-control.ts';
-import type { Caller } from '../access/caller.ts';
+import type { Caller } from '../access/caller-rights.ts';
 import { type RouterCall, requestOf } from '../codecs/decode.ts';
 import type { SpaceById } from '../codecs/decode-fields.ts';
+import { failureOf, grpcStatusOf } from '../codecs/grpc-status.ts';
 import { RejectedError } from '../codecs/rejected.ts';
-import { failureOf, grpcStatusOf } from '../codecs/status.ts';
 import { drain } from '../limits/cancelled-calls.ts';
 import { StreamMeter } from '../limits/stream-meter.ts';
 

@@ -2,7 +2,7 @@
 import { ServerInterceptingCall, type ServerInterceptor, status } from '@grpc/grpc-js';
 import { errorRows, GrpcCode } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { Durations } from '../../base/durations.ts';
+import { Durations } from '../../base/duration-histogram.ts';
 import type { Clock } from '../../base/environment.ts';
 import type { Answer } from '../../node/calls/router/context/request.ts';
 import { isFailure } from '../../schema/failure.ts';

@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events';
 import { Metadata, type ServerInterceptor, type StatusObject, status } from '@grpc/grpc-js';
 import { releaseLastMessage } from '@tuplet/proto/grpc-internals';
 import { type GrpcCall, takeCalls } from '../../node/network/connections/raw-grpc-calls.ts';
-import type { Caller } from '../access/caller.ts';
+import type { Caller } from '../access/caller-rights.ts';
 import { callerOf, clientNameIn } from './authenticate.ts';
 import type { ExchangeStream } from './exchange.ts';
 

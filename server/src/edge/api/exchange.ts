@@ -11,11 +11,11 @@ import type {
 } from '../../node/calls/router/context/request.ts';
 import type { Router } from '../../node/calls/router/router.ts';
 import { aborted, type Failure, isFailure } from '../../schema/failure.ts';
-import type { Caller } from '../access/caller.ts';
+import type { Caller } from '../access/caller-rights.ts';
 import type { RouterCall } from '../codecs/decode.ts';
 import type { SpaceById } from '../codecs/decode-fields.ts';
 import { replyOf, withOwnMemory } from '../codecs/encode.ts';
-import { failureOf, grpcErrorOf, isRejection, statusOf } from '../codecs/status.ts';
+import { failureOf, grpcErrorOf, isRejection, statusOf } from '../codecs/grpc-status.ts';
 import { BackPressure } from '../limits/back-pressure.ts';
 import type { ClientLimits } from '../limits/client-limits.ts';
 import {

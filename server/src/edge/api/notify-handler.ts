@@ -25,12 +25,12 @@ import { reasonText } from '../../schema/job-reasons.ts';
 import { receivedBytes, statesOf } from '../codecs/decode.ts';
 import { spaceOf } from '../codecs/decode-fields.ts';
 import { instant, stored } from '../codecs/encode.ts';
-import { failureOf, grpcErrorOf, isRejection } from '../codecs/status.ts';
+import { failureOf, grpcErrorOf, isRejection } from '../codecs/grpc-status.ts';
 import { streamBytes } from '../limits/stream-meter.ts';
 import { type Receiver, receiverOf, type UnsentBytes } from '../limits/unsent-bytes.ts';
 import { callerOf } from './authenticate.ts';
 import type { CheckTemplate } from './check-template.ts';
-import type { SendAway } from './lost-quorum.ts';
+import type { SendAway } from './end-streams-without-quorum.ts';
 
 /** Minimum pause before a stream checks again whether a heartbeat is due, in ms. */
 const heartbeatPollMs = 100;

@@ -8,7 +8,7 @@ import type { Router } from '../../node/calls/router/router.ts';
 import { aborted, type Failure, isFailure } from '../../schema/failure.ts';
 import type { RouterCall } from '../codecs/decode.ts';
 import { replyOf } from '../codecs/encode.ts';
-import { failureOf, grpcErrorOf, isRejection } from '../codecs/status.ts';
+import { failureOf, grpcErrorOf, isRejection } from '../codecs/grpc-status.ts';
 import type { ClientLimits } from '../limits/client-limits.ts';
 import { streamBytes } from '../limits/stream-meter.ts';
 import { receiverOf, replyDropped, type UnsentBytes } from '../limits/unsent-bytes.ts';

@@ -7,7 +7,7 @@ import { WorkRequest } from '@tuplet/proto/contract';
 import type { Cancel } from '../../base/environment.ts';
 import { noSpace, type SessionId } from '../../base/ids.ts';
 import type { TimeSlices } from '../../base/time-slices.ts';
-import { contentBytes } from '../../core/partition/jobs/described.ts';
+import { contentBytes } from '../../core/partition/jobs/describe-tuples.ts';
 import type { Answer, Request } from '../../node/calls/router/context/request.ts';
 import type { Use } from '../../node/calls/router/context/user-account.ts';
 import { interruptionIn } from '../../node/calls/workers/assigned-jobs.ts';
@@ -17,8 +17,8 @@ import { entryBytes, shuttingDown, Worker } from '../../node/calls/workers/worke
 import { type Failure, isFailure } from '../../schema/failure.ts';
 import type { MethodName } from '../access/method-rights.ts';
 import { receivedBytes } from '../codecs/decode.ts';
+import { failureOf, grpcErrorOf, isRejection } from '../codecs/grpc-status.ts';
 import { checkCount, RejectedError, reject } from '../codecs/rejected.ts';
-import { failureOf, grpcErrorOf, isRejection } from '../codecs/status.ts';
 import {
   decodeBegun,
   decodeOptions,

@@ -12,13 +12,13 @@ import type * as contract from '@tuplet/proto/contract';
 import type { LogIndex, Sequence, SessionId, TupleId } from '../../base/ids.ts';
 import { requestIdBytesMax, resultsMax } from '../../base/limits.ts';
 import { inputStep } from '../../core/partition/jobs/job.ts';
-import { digestOf, storedRequestId } from '../../node/calls/router/context/digest.ts';
 import {
   type Identity,
   type RequestedTuple,
   type SpaceRef,
   shortened,
 } from '../../node/calls/router/context/request.ts';
+import { digestOf, storedRequestId } from '../../node/calls/router/context/request-digest.ts';
 import { toByteString } from '../../schema/fields.ts';
 import type { ClaimKey, Step, StepWait } from '../../schema/gen/log.ts';
 import { checkCount, checkLength, checkSize, durationMs, reject } from './rejected.ts';

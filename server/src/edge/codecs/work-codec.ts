@@ -15,8 +15,8 @@ import { claimOf, programOf, sessionLeaseOf, settleItemOf, textOf } from './deco
 import { claimKeyOf, positive, required } from './decode-fields.ts';
 import { transactionOf } from './decode-transaction.ts';
 import { stored } from './encode.ts';
+import { statusOf } from './grpc-status.ts';
 import { checkCount, durationMs, RejectedError, reject } from './rejected.ts';
-import { statusOf } from './status.ts';
 
 const concurrencyMax = 4_096;
 /** Maximum number of earlier streams whose jobs a worker can still have. The node renews a session for each. */

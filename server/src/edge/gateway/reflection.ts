@@ -2,7 +2,7 @@
 import { type Server, type ServerDuplexStream, status } from '@grpc/grpc-js';
 import { Reader, Writer } from '@tuplet/proto';
 import { type ProtoFile, protoFiles } from '../../schema/gen/descriptors.ts';
-import { failureOf, grpcErrorOf } from '../codecs/status.ts';
+import { failureOf, grpcErrorOf } from '../codecs/grpc-status.ts';
 import { addMethod } from './service.ts';
 
 /** Field numbers of grpc/reflection/v1/reflection.proto. Those of v1alpha are the same. */

@@ -1,6 +1,6 @@
 import type { Account, Priority } from '../../node/calls/router/context/user-account.ts';
 import type { Failure } from '../../schema/failure.ts';
-import type { Caller } from '../access/caller.ts';
+import type { Caller } from '../access/caller-rights.ts';
 
 /** Replies up to this size fit even if the user has no room, in bytes. So jobs can still be completed. */
 const smallBytesMax = 512;

@@ -5,7 +5,7 @@
 
 import { groupsText } from '@tuplet/proto';
 import type { GroupId } from '../../base/ids.ts';
-import { shortfallFix, sizeText } from '../../core/cluster/room.ts';
+import { shortfallFix, sizeText } from '../../core/cluster/room-for-replicas.ts';
 import type { Full, NodeAlarm } from '../../schema/gen/coordination.ts';
 import type { FreeSpace } from './disk-space.ts';
 

@@ -1,4 +1,4 @@
-import { Durations } from '../../base/durations.ts';
+import { Durations } from '../../base/duration-histogram.ts';
 import type { Request } from '../../node/calls/router/context/request.ts';
 import type { CallDurations } from '../../schema/gen/coordination.ts';
 

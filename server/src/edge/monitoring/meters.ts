@@ -1,4 +1,4 @@
-import { Durations } from '../../base/durations.ts';
+import { Durations } from '../../base/duration-histogram.ts';
 import type { Clock } from '../../base/environment.ts';
 import type { GroupId } from '../../base/ids.ts';
 import { CallMeters } from '../api/call-meters.ts';

@@ -3,7 +3,7 @@
  * labels at each call, so a node keeps plain numbers, and converts them when Prometheus asks.
  */
 import { type Gauge, Registry } from 'prom-client';
-import type { Durations } from '../../base/durations.ts';
+import type { Durations } from '../../base/duration-histogram.ts';
 
 type Labels = Readonly<Record<string, string>>;
 

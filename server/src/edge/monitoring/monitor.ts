@@ -2,7 +2,7 @@
 
 import { groupsText } from '@tuplet/proto';
 import { register } from 'prom-client';
-import type { Durations } from '../../base/durations.ts';
+import type { Durations } from '../../base/duration-histogram.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import { type GroupId, type NodeId, partitionOf, type SpaceId } from '../../base/ids.ts';
@@ -30,12 +30,12 @@ import {
 } from './alarms.ts';
 import { CallLatencies } from './call-latencies.ts';
 import { CutLinks } from './cut-links.ts';
-import { Delays } from './delays.ts';
+import { Delays } from './disk-and-loop-delays.ts';
 import { DiskSpace } from './disk-space.ts';
+import { notFound, OperatorPort, type Page, type Pages } from './http-port.ts';
 import { Meters } from './meters.ts';
 import { collect, type Metric, type MetricFamily, metricsText } from './metric.ts';
 import { nodeMetrics } from './node-metrics.ts';
-import { notFound, OperatorPort, type Page, type Pages } from './operator-port.ts';
 import { partitionTagMetrics, partitionTags } from './partition-tags.ts';
 import { PeerWatch } from './peer-watch.ts';
 import { measureProcess, processInfo } from './process-metrics.ts';

@@ -1,4 +1,4 @@
-import { Durations } from '../../base/durations.ts';
+import { Durations } from '../../base/duration-histogram.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { NodeId } from '../../base/ids.ts';
 import type { NodeStatus } from '../../schema/gen/coordination.ts';

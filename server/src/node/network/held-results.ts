@@ -1,7 +1,7 @@
 import { present } from '../../base/assert.ts';
 import type { CallId, PartitionId, RouterId } from '../../base/ids.ts';
 import { definitionBytes } from '../../core/partition/grid/definition.ts';
-import { contentBytes } from '../../core/partition/jobs/described.ts';
+import { contentBytes } from '../../core/partition/jobs/describe-tuples.ts';
 import type {
   CoordinationItem,
   FromLeader,

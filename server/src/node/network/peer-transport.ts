@@ -5,7 +5,7 @@ import type { GroupId, NodeId, PartitionId, RouterId, Term } from '../../base/id
 import { hasLostQuorum } from '../../core/cluster/nodes.ts';
 import { mapGroup, votersOf } from '../../core/cluster/placements.ts';
 import type { LeaderMove } from '../../core/cluster/plan-leaders.ts';
-import type { RoomReports } from '../../core/cluster/room.ts';
+import type { RoomReports } from '../../core/cluster/room-for-replicas.ts';
 import type { Message } from '../../core/raft/message.ts';
 import { type Failure, invalid } from '../../schema/failure.ts';
 import type { PlanSplit, SplitPlanned } from '../../schema/gen/coordination.ts';

@@ -7,7 +7,7 @@ import { isCutOff } from '../../core/cluster/nodes.ts';
 import { isMoving } from '../../core/cluster/placements.ts';
 import { type LeaderMove, nextLeaderMove } from '../../core/cluster/plan-leaders.ts';
 import { nextMove } from '../../core/cluster/plan-replica-moves.ts';
-import { Room, type RoomReports } from '../../core/cluster/room.ts';
+import { RoomForReplicas, type RoomReports } from '../../core/cluster/room-for-replicas.ts';
 import type { MapCommand, NodeRecord } from '../../schema/gen/map.ts';
 import type { AskRoom } from '../network/requests/room-check.ts';
 import type { MapPort } from '../replicas/raft-groups/map-port.ts';
@@ -145,7 +145,7 @@ export class Allocator {
     const sets = [reachable, stuck, unled, failures].map((each) => [...each].sort().join());
     const seen = `${cluster.placementVersion} ${watch.version} ${sets.join(' ')}`;
     if (this.#nothingDue === seen) return undefined;
-    const measured = reports && { room: new Room(cluster, reports) };
+    const measured = reports && { room: new RoomForReplicas(cluster, reports) };
     const next = nextMove(cluster, reachable, { stuck, unled, failed, ...measured }, watch.loads);
     if (next !== undefined) return reports === undefined ? 'ask-room' : next;
     this.#nothingDue = seen;
@@ -165,7 +165,9 @@ export class Allocator {
     const { cluster, onNoRoom } = this.#options;
     // While a copy arrives, a part of it counts twice.
     if (cluster.placements().some((each) => isMoving(each) && !unled.has(each.group))) return;
-    const shortfall = Room.shortfall(cluster, reports, { replicaCount: cluster.replicaCount });
+    const shortfall = RoomForReplicas.shortfall(cluster, reports, {
+      replicaCount: cluster.replicaCount,
+    });
     if (shortfall?.kind === 'full') onNoRoom(shortfall.message);
   }
 

@@ -4,13 +4,12 @@
  * DESIGN.md.
  */
 import { assert, present } from '../../base/assert.ts';
-import type { Durations } from '../../base/durations.ts';
+import type { Durations } from '../../base/duration-histogram.ts';
 import type { Clock, Disk, Random } from '../../base/environment.ts';
 import type { GroupId, LogIndex } from '../../base/ids.ts';
 import { frameBytesMax, groupMax, logPayloadBytesMax } from '../../base/limits.ts';
 import type { Entry } from '../../core/raft/message.ts';
 import { checkSegment } from './check-segment.ts';
-import type { Holder, LogContents } from './contents.ts';
 import type { LogDamaged } from './damage.ts';
 import type {
   LogWrite,
@@ -30,7 +29,8 @@ import {
   sealFrame,
   seedOf,
 } from './frame.ts';
-import { openIdentity, WatermarkFile } from './identity.ts';
+import type { Holder, LogContents } from './log-contents.ts';
+import { openIdentity, WatermarkFile } from './log-identity.ts';
 import { halvesOf, PendingFrame, record, writeBytes } from './recorder.ts';
 import { type Recovery, recover } from './recover-log.ts';
 import { type Segment, SegmentPool, type SharedRoom } from './segments.ts';

@@ -2,7 +2,6 @@
 import { assert } from '../../base/assert.ts';
 import type { GroupId, LogIndex } from '../../base/ids.ts';
 import { logPayloadBytesMax } from '../../base/limits.ts';
-import type { LogContents } from './contents.ts';
 import { indexZero, type LogWrite, type ReplicaRecord, type SnapshotMark } from './entry.ts';
 import {
   aligned,
@@ -15,6 +14,7 @@ import {
   type RecordTarget,
   stateBytes,
 } from './frame.ts';
+import type { LogContents } from './log-contents.ts';
 
 /** Initial size of a frame's buffer, in bytes. */
 const firstBytes = 64 * 1024;

@@ -5,12 +5,12 @@
 import { present } from '../../base/assert.ts';
 import type { Disk } from '../../base/environment.ts';
 import type { GroupId } from '../../base/ids.ts';
-import type { LogContents } from './contents.ts';
 import { LogDamaged } from './damage.ts';
 import type { RecoveredGroup, SnapshotBase } from './entry.ts';
 import { type FoundFrame, frameAlignBytes, frameAt, seedOf } from './frame.ts';
-import { identityName, type Watermark } from './identity.ts';
-import { type ReadAround, readAround } from './read-around.ts';
+import type { LogContents } from './log-contents.ts';
+import { identityName, type Watermark } from './log-identity.ts';
+import { type ReadAround, readAround } from './read-around-bad-sectors.ts';
 import { Replay } from './replay.ts';
 import { logFolder, removeIfThere, type Segment, segmentName, segmentNumber } from './segments.ts';
 

@@ -2,10 +2,10 @@
 import { unreachable } from '../../base/assert.ts';
 import type { GroupId, LogIndex, Term } from '../../base/ids.ts';
 import { Entry, type HardState } from '../../core/raft/message.ts';
-import { LogContents } from './contents.ts';
 import { type DamagePlace, LogDamaged } from './damage.ts';
 import { indexZero, type RecoveredGroup, type ReplicaRecord, type SnapshotBase } from './entry.ts';
 import { type GroupSummary, type LogRecord, readRecords } from './frame.ts';
+import { LogContents } from './log-contents.ts';
 import { logFolder } from './segments.ts';
 
 /** Small payloads share buffers of this size, in bytes, because each buffer has a large overhead. */

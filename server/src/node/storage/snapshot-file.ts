@@ -17,7 +17,7 @@ import { SnapshotDamaged } from './damage.ts';
 import type { SnapshotMark } from './entry.ts';
 import type { NamedFiles } from './file-store.ts';
 import { getInteger, putInteger } from './frame.ts';
-import { isUnreadable, readAround } from './read-around.ts';
+import { isUnreadable, readAround } from './read-around-bad-sectors.ts';
 
 /** Maximum size of a part of a snapshot with its own CRC, in bytes. Larger chunks are split. */
 export const snapshotPieceBytesMax: number = 1_024 * 1_024;

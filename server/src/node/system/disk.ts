@@ -10,8 +10,8 @@ import {
   type DiskFile,
 } from '../../base/environment.ts';
 import { keepSpareFile, openNow, whenFileIsFree } from './file-limit.ts';
+import { type FolderLock, lockFolder } from './folder-lock.ts';
 import { pooledLibcFunction } from './libc.ts';
-import { type FolderLock, lockFolder } from './lock.ts';
 import { fileMode, makeFolders, syncFolder } from './make-folders.ts';
 import { PinnedFolder, replaced, whatIsAt } from './pinned-folder.ts';
 import { StartError } from './start-error.ts';

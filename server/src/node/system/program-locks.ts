@@ -7,7 +7,7 @@ import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
 import { socketIn } from '@tuplet/proto';
 import { nodeProgram } from '../../base/ids.ts';
-import { flockNow } from './lock.ts';
+import { flockNow } from './folder-lock.ts';
 import { fileMode } from './make-folders.ts';
 import { whatIsAt } from './pinned-folder.ts';
 

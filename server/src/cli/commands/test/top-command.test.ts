@@ -1,6 +1,6 @@
 import type { ClusterDescription, SpaceLoad } from '@tuplet/client/admin';
 import test from 'ava';
-import type { StuckWork } from '../../jobs/causes.ts';
+import type { StuckWork } from '../../jobs/why-jobs-wait.ts';
 import { showSample } from '../top-command.ts';
 
 const name = 'orders-of-the-european-shops';

@@ -3,8 +3,8 @@ import type { EventKind } from '@tuplet/client';
 import type { JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { ShownEvent } from '../api.ts';
+import { linkTo } from './page-address.ts';
 import { Fields, number } from './parts.tsx';
-import { linkTo } from './place.ts';
 import { followEvents } from './server.ts';
 
 /** Number of events in the list. Older ones are removed. */

@@ -4,8 +4,8 @@ import { useState } from 'preact/hooks';
 import type { FailureGroup } from '../../jobs/failures.ts';
 import type { Sample } from '../api.ts';
 import { ChangeButtons } from './changes.tsx';
+import { go, linkTo } from './page-address.ts';
 import { Loading, midnightMs, number, periodOf, Since, Skipped, Time, useCall } from './parts.tsx';
-import { go, linkTo } from './place.ts';
 
 export function Failures({
   sample,

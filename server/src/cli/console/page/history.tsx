@@ -3,8 +3,8 @@ import type { JobOutcome } from '@tuplet/client';
 import type { JSX } from 'preact';
 import type { Sample } from '../api.ts';
 import type { ShownJob, ShownJobs } from '../history.ts';
+import { go, linkTo } from './page-address.ts';
 import { Fields, Loading, some, Time, useCall } from './parts.tsx';
-import { go, linkTo } from './place.ts';
 
 /** Each outcome with the class of its colour. */
 const outcomes: Readonly<Record<JobOutcome, string>> = {

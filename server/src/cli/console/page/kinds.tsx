@@ -3,8 +3,8 @@ import type { JSX } from 'preact';
 import type { Kind } from '../../jobs/kinds.ts';
 import type { Sample } from '../api.ts';
 import { rate } from './charts.tsx';
+import { linkTo } from './page-address.ts';
 import { Count, duration, number, useRows } from './parts.tsx';
-import { linkTo } from './place.ts';
 
 /** The search for the tuples with a tag. */
 export function searchFor(tag: string): string {

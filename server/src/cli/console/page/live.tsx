@@ -1,8 +1,8 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { EventTable, useEvents } from './events.tsx';
+import { go, linkTo } from './page-address.ts';
 import { TemplateField } from './parts.tsx';
-import { go, linkTo } from './place.ts';
 import { call } from './server.ts';
 
 /** The events of a template as they happen. */

@@ -4,8 +4,8 @@ import { useState } from 'preact/hooks';
 import type { Sample, ShownNode } from '../api.ts';
 import { Charts, rate, Trend } from './charts.tsx';
 import { Kinds, Records, searchFor } from './kinds.tsx';
+import { linkTo } from './page-address.ts';
 import { Count, deadIn, Loading, some, states, useCall, useRows } from './parts.tsx';
-import { linkTo } from './place.ts';
 
 /** Only the user knows whether a job waits for too long, so "No problems" could be wrong while any job waits. */
 function Calm({ spaces }: Pick<Sample, 'spaces'>): JSX.Element {

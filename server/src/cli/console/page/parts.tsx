@@ -5,7 +5,7 @@ import { useCallback, useEffect, useLayoutEffect, useRef, useState } from 'preac
 import type { RatedLoad } from '../../cluster-status/rates.ts';
 import type { ConsoleCalls, Counts, Known, Sample, Search, ShownTuple } from '../api.ts';
 import { completionsOf } from '../completions.ts';
-import { go, linkTo } from './place.ts';
+import { go, linkTo } from './page-address.ts';
 import { call } from './server.ts';
 
 /** The states in the order in which a tuple can reach them, each with what it means. */

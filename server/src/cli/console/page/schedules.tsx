@@ -4,8 +4,8 @@ import type { ComponentChildren, JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Sample } from '../api.ts';
 import { useEvents } from './events.tsx';
+import { linkTo } from './page-address.ts';
 import { OtherSpaces, Time, useCall } from './parts.tsx';
-import { linkTo } from './place.ts';
 import { call } from './server.ts';
 
 export function Schedules({

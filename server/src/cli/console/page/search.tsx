@@ -2,8 +2,8 @@
 import type { JSX } from 'preact';
 import type { EndedJobs, Sample } from '../api.ts';
 import { FinishedTable } from './history.tsx';
+import { go, linkTo } from './page-address.ts';
 import { Loading, Skipped, useCall } from './parts.tsx';
-import { go, linkTo } from './place.ts';
 import { TupleTable } from './tuple-table.tsx';
 
 export function SearchField({ q }: { readonly q: string }): JSX.Element {

@@ -3,6 +3,7 @@ import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { ShownQueue, ShownWaiter } from '../../jobs/wait-queues.ts';
 import type { Sample } from '../api.ts';
+import { linkTo } from './page-address.ts';
 import {
   duration,
   Fields,
@@ -13,7 +14,6 @@ import {
   TemplateField,
   useCall,
 } from './parts.tsx';
-import { linkTo } from './place.ts';
 
 /** An increment changes a supply, but none of the counts that make other pages ask again. In ms. */
 const refreshMs = 5_000;

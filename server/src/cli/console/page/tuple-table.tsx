@@ -1,8 +1,8 @@
 /** The table of tuples with their states and failures. On a phone, each row is a card. */
 import type { JSX } from 'preact';
 import type { Miss, Order, ShownTuple, Table } from '../api.ts';
+import { linkTo } from './page-address.ts';
 import { Details, Fields, State, Time, useRows } from './parts.tsx';
-import { linkTo } from './place.ts';
 
 /** How rows are selected. */
 interface Choice {

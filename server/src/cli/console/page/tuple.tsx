@@ -1,14 +1,14 @@
 /** The page of one job: why it is still there, its fields, its failures and its events. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { Cause } from '../../jobs/causes.ts';
+import type { Cause } from '../../jobs/why-jobs-wait.ts';
 import type { Sample, ShownTuple } from '../api.ts';
 import { ChangeButtons, isRecord, selectionOf } from './changes.tsx';
 import { CopyCode } from './copy-code.tsx';
 import { EventTable, type Followed, useEvents } from './events.tsx';
 import { Moments } from './history.tsx';
+import { linkTo } from './page-address.ts';
 import { duration, Loading, number, State, some, states, Time, useCall } from './parts.tsx';
-import { linkTo } from './place.ts';
 import { Thing } from './shared-things.tsx';
 
 export function TuplePage({

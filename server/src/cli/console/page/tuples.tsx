@@ -5,6 +5,7 @@ import { useState } from 'preact/hooks';
 import type { Counts, JobOrder, Listed, Order, Sample, Search, TupleVersion } from '../api.ts';
 import { ChangeButtons, isRecord, selectionOf } from './changes.tsx';
 import { CopyCode } from './copy-code.tsx';
+import { go, linkTo } from './page-address.ts';
 import {
   Loading,
   number,
@@ -17,7 +18,6 @@ import {
   TemplateField,
   useCall,
 } from './parts.tsx';
-import { go, linkTo } from './place.ts';
 import { TupleTable } from './tuple-table.tsx';
 
 /** Number of tuples on a page. */

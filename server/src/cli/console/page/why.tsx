@@ -1,5 +1,6 @@
 import type { JSX } from 'preact';
 import type { Sample } from '../api.ts';
+import { linkTo } from './page-address.ts';
 import {
   duration,
   Loading,
@@ -9,7 +10,6 @@ import {
   TemplateField,
   useCall,
 } from './parts.tsx';
-import { linkTo } from './place.ts';
 import { TupleTable } from './tuple-table.tsx';
 
 /** Waiting calls beside ready tuples, and which field keeps them apart. */

@@ -1,6 +1,6 @@
 import test from 'ava';
+import type { Page } from '../../../edge/monitoring/http-port.ts';
 import { collect, metricsText, value, values } from '../../../edge/monitoring/metric.ts';
-import type { Page } from '../../../edge/monitoring/operator-port.ts';
 import { joinedPage } from '../joined-pages.ts';
 
 function joined(path: string, ...pages: readonly (Page | undefined)[]): Promise<Page> {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { Command, type OptionValues } from 'commander';
 import { addServe } from '../../commands/serve-command.ts';
-import { parseSize } from '../../terminal/duration.ts';
+import { parseSize } from '../../terminal/durations-and-sizes.ts';
 import { Configuration } from '../configuration.ts';
 
 /** A command with a value, a list, a switch and a file, with these arguments. */

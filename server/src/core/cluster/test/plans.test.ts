@@ -12,7 +12,7 @@ import type {
 } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
 import { emptyConfiguration } from '../../raft/configuration.ts';
-import { ProgressState } from '../../raft/progress.ts';
+import { ProgressState } from '../../raft/follower-progress.ts';
 import { placeInitialReplicas } from '../initial-placement.ts';
 import { type LeaderStatus, nextChange } from '../membership-change.ts';
 import { nodeProblem } from '../nodes.ts';

@@ -18,7 +18,7 @@ import {
 } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
 import { emptyConfiguration } from '../../raft/configuration.ts';
-import { ProgressState } from '../../raft/progress.ts';
+import { ProgressState } from '../../raft/follower-progress.ts';
 import type { Loads } from '../balance.ts';
 import { ClusterMap } from '../cluster-map.ts';
 import { type LeaderStatus, nextChange } from '../membership-change.ts';

@@ -7,7 +7,6 @@ import type { Mutate, Take } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import { describeRejection, type RequestRejection } from '../../../schema/rejections.ts';
 import { claimExists } from '../../partition/jobs/job-life.ts';
-import { reservesAt } from './depths.ts';
 import { type FieldUse, fieldMismatch } from './field-checks.ts';
 import {
   type Growth,
@@ -17,6 +16,7 @@ import {
   memoryBytes,
 } from './growth.ts';
 import type { LeaderContext } from './leader-context.ts';
+import { reservesAt } from './pipeline-depths.ts';
 
 /** A rejection without the number of the rejected message, which the caller adds. */
 interface BusyRejection extends RequestRejection {

@@ -5,12 +5,12 @@ import type { SpaceId } from '../../../base/ids.ts';
 import { depthMax, tupleOverheadBytes } from '../../../base/limits.ts';
 import type { CommitChange } from '../../../schema/gen/coordination.ts';
 import type { Intent, NewTuple, SettledClaim } from '../../../schema/gen/log.ts';
-import { removesTuple } from '../../partition/jobs/effects.ts';
+import { removesTuple } from '../../partition/jobs/apply-effects.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { Footprint } from '../../partition/store/intents.ts';
 import { noRow } from '../../partition/store/rows.ts';
 import type { TupleStore, TupleUse } from '../../partition/store/tuple-store.ts';
-import { depthOfJob, jobOf } from './depths.ts';
+import { depthOfJob, jobOf } from './pipeline-depths.ts';
 
 export interface Growth {
   readonly space: SpaceId;

@@ -19,11 +19,11 @@ import { PendingAmounts } from '../wait-queue/pending-amounts.ts';
 import { Reservations } from '../wait-queue/reservations.ts';
 import { WaitQueue } from '../wait-queue/wait-queue.ts';
 import { Conflicts } from './conflicts.ts';
-import { KeptSearches } from './kept-searches.ts';
 import type { LeaderBasics } from './leader-basics.ts';
 import { LoadSample } from './load-sample.ts';
 import { chargeOf } from './message-bytes.ts';
-import { OpenReads } from './open-reads.ts';
+import { OpenReads } from './open-transaction-reads.ts';
+import { PausedSearches } from './paused-searches.ts';
 import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
 import { Budgets } from './space-budgets.ts';
 
@@ -60,7 +60,7 @@ export class LeaderContext implements LeaderBasics {
   readonly allMatcher: TupleMatcher;
   /** The searches of reads, takes and changes that need more than one turn. */
   readonly searches: Searches;
-  readonly keptSearches: KeptSearches = new KeptSearches(this);
+  readonly pausedSearches: PausedSearches = new PausedSearches(this);
   /** Decides which job is next, for tags whose definition needs that. */
   readonly queues: Queues;
   readonly budgets: Budgets = new Budgets(this);
@@ -189,8 +189,10 @@ export class LeaderContext implements LeaderBasics {
 
   /** Whether any call waits for a tick. */
   get needsTicks(): boolean {
-    const { parked, reservations, openReads, keptSearches } = this;
-    return parked.needsTicks || openReads.needsTicks || reservations.count + keptSearches.count > 0;
+    const { parked, reservations, openReads, pausedSearches } = this;
+    return (
+      parked.needsTicks || openReads.needsTicks || reservations.count + pausedSearches.count > 0
+    );
   }
 
   /** A search with the cheapest index for its states. */
@@ -227,7 +229,7 @@ export class LeaderContext implements LeaderBasics {
     this.parked.tick(nowMs);
     this.reservations.tick(nowMs);
     this.openReads.tick();
-    this.keptSearches.tick();
+    this.pausedSearches.tick();
     this.queues.tick();
     this.indexes.tick();
     if (this.nowMs >= this.waitEndMs) this.proposeWaiting();

@@ -1,6 +1,6 @@
 /** Keeps the first matches of a sorted search, which can find them in any order and lose them again. */
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
-import { comparePositions } from '../../partition/store/order.ts';
+import { comparePositions } from '../../partition/store/field-order.ts';
 import type { Row } from '../../partition/store/rows.ts';
 
 /** Extra rows to keep, because some matches can be removed before the search ends. */

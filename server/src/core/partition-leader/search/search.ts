@@ -1,14 +1,14 @@
 /** A search that can continue over several turns, while its tuples change. */
 import type { FieldPath, Template } from '@tuplet/proto';
 import { FieldOffsets, MATCHES } from '@tuplet/proto';
+import { ExactSum } from '../../../base/exact-sum.ts';
 import type { SpaceId } from '../../../base/ids.ts';
-import { ExactSum } from '../../../base/sum.ts';
 import type { Order, PartialSum, Position, SearchPlan } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
+import { comparePositions } from '../../partition/store/field-order.ts';
 import { numberIn, numberInScanned } from '../../partition/store/numbers.ts';
-import { comparePositions } from '../../partition/store/order.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import { rowBytes, skippedRowBytes } from './comparison-costs.ts';
 import { FirstMatches } from './first-matches.ts';

@@ -3,7 +3,7 @@ import type { Template } from '@tuplet/proto';
 import { FieldOffsets } from '@tuplet/proto';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import type { Effect } from '../../../schema/gen/log.ts';
-import { comparePositions, sortKey } from '../../partition/store/order.ts';
+import { comparePositions, sortKey } from '../../partition/store/field-order.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { TupleStore } from '../../partition/store/tuple-store.ts';
 

@@ -7,7 +7,7 @@ import type { SpaceId } from '../../../base/ids.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import { namesTupleState, type TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
-import { comparePositions } from '../../partition/store/order.ts';
+import { comparePositions } from '../../partition/store/field-order.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { TupleIndex } from '../../partition/store/tuple-index.ts';
 import { rowBytes } from './comparison-costs.ts';

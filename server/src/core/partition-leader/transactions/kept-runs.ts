@@ -9,7 +9,7 @@ import { describeRejection, type RequestRejection, rejected } from '../../../sch
 import { rejectionOfMemory } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOfChanges } from '../context/message-bytes.ts';
-import { noReadSet, type OpenRead, useOf } from '../context/open-reads.ts';
+import { noReadSet, type OpenRead, useOf } from '../context/open-transaction-reads.ts';
 import { PlannedRun } from './planned-run.ts';
 
 /** More changes cannot fit into the message of a commit. The factor allows for their longer encoding here. In bytes. */

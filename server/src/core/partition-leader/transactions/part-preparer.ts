@@ -26,7 +26,7 @@ import type { Draft } from '../../partition/transactions/plan.ts';
 import { isDropped, lockedTooLong, rejectionOfGrowth, spaceDropped } from '../context/admission.ts';
 import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import type { OpenRead } from '../context/open-reads.ts';
+import type { OpenRead } from '../context/open-transaction-reads.ts';
 import { queuesOfSpace } from '../context/park-call.ts';
 import type { SentChange } from '../tuples/change-proposer.ts';
 import { changeAfter, servesTake } from '../tuples/earlier-intents.ts';

@@ -10,10 +10,10 @@ import type { PartChange } from '../../../schema/gen/log.ts';
 import { type Draft, type Obstacle, Plan } from '../../partition/transactions/plan.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { guardsOf } from '../context/message-bytes.ts';
-import { noReadSet, type OpenRead } from '../context/open-reads.ts';
+import { noReadSet, type OpenRead } from '../context/open-transaction-reads.ts';
 import type { SearchCaller } from '../search/searches.ts';
 import { additionsOf, planChanges } from './planner.ts';
-import { anySubject, overlaps, type Subject, Subjects, union } from './subjects.ts';
+import { anySubject, overlaps, type Subject, Subjects, union } from './read-subjects.ts';
 
 /** A kept plan can hold this many bytes for each change, besides the tuple that the change brings. */
 const draftBytesMax = 1_024;

@@ -30,9 +30,9 @@ import type { Intent, StoredRejection } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { describeRejection, type RequestRejection, rejected } from '../../../schema/rejections.ts';
 import { holdsBack } from '../../partition/grid/definition.ts';
-import { contentBytes, described } from '../../partition/jobs/described.ts';
+import { contentBytes, described } from '../../partition/jobs/describe-tuples.ts';
 import { canBeTaken } from '../../partition/jobs/job-life.ts';
-import { comparePositions, noKey, sortKey } from '../../partition/store/order.ts';
+import { comparePositions, noKey, sortKey } from '../../partition/store/field-order.ts';
 import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import { type Draft, exists } from '../../partition/transactions/plan.ts';
 import { firstWrittenAtMs } from '../../partition/tuples/write.ts';
@@ -45,7 +45,12 @@ import {
 } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
-import { noReadSet, type OpenRead, type ReadSet, useOf } from '../context/open-reads.ts';
+import {
+  noReadSet,
+  type OpenRead,
+  type ReadSet,
+  useOf,
+} from '../context/open-transaction-reads.ts';
 import { awaitIntents, queuesOfSpace } from '../context/park-call.ts';
 import { countAnswerRow, rowBytes } from '../search/comparison-costs.ts';
 import { everything } from '../search/conditions.ts';
@@ -55,7 +60,7 @@ import { SortedRange } from '../search/sorted-range.ts';
 import type { RowFilter } from '../search/walk.ts';
 import { endingJobs } from '../tuples/ending-jobs.ts';
 import { type FreeMatches, FreeMatchFinder } from '../tuples/free-match-finder.ts';
-import { rankOf } from '../tuples/rank.ts';
+import { rankOf } from '../tuples/offer-rank.ts';
 import { type KeyedRow, knownCount, lookUp } from '../tuples/reads.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
 import { demandOf } from '../wait-queue/lane.ts';
@@ -65,7 +70,7 @@ import { fingerprintOf } from '../waiting-transactions/waiter-searches.ts';
 import type { Visitor, WaitingTransactions } from '../waiting-transactions/waiting-transactions.ts';
 import { KeptRuns } from './kept-runs.ts';
 import { type OwnChanges, PlannedRun } from './planned-run.ts';
-import type { Subject } from './subjects.ts';
+import type { Subject } from './read-subjects.ts';
 
 /** A reservation lasts this long, in ms. It doubles with each conflict after the first one, up to the maximum. */
 const reservationMs = 200;
@@ -396,23 +401,23 @@ export class TransactionReads {
 
   /** Searches the tuples that the transaction has not changed. */
   #search(call: PendingRead, view: View, query: SearchQuery, done: (search: Search) => void): void {
-    const { limits, state, keptSearches } = this.#context;
+    const { limits, state, pausedSearches } = this.#context;
     const filter = (row: Row): boolean =>
       view.plan.draftOf(row)?.tuple !== state.tuples.idOf(row) && (query.filter?.(row) ?? true);
     const { procedure } = call.transaction;
     const key =
       procedure === undefined ? undefined : `${call.message.kind} ${callKey(call.from, procedure)}`;
-    const kept = key === undefined ? undefined : keptSearches.get(key);
+    const kept = key === undefined ? undefined : pausedSearches.get(key);
     const search = kept ?? this.#context.searchFor(merge(query, { filter }));
     const sliceBytes = limits.searchSliceRows * rowBytes;
     if (kept ? kept.resume(sliceBytes) : search.begin(sliceBytes)) {
       done(search);
       return;
     }
-    if (key !== undefined) keptSearches.drop(key);
+    if (key !== undefined) pausedSearches.drop(key);
     this.#continue(call, view, search, () => {
       done(search);
-      if (key !== undefined) keptSearches.add(key, search);
+      if (key !== undefined) pausedSearches.add(key, search);
     });
     if (key !== undefined && !search.isNearEnd) this.#reserveNothing(call);
   }

@@ -6,7 +6,7 @@ import { describeRejection } from '../../../schema/rejections.ts';
 import type { Footprint } from '../../partition/store/intents.ts';
 import { lockedTooLong } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import type { OpenRead } from '../context/open-reads.ts';
+import type { OpenRead } from '../context/open-transaction-reads.ts';
 import { awaitIntents } from '../context/park-call.ts';
 import { type CallWaiters, retryOf, runAgain } from '../waiting-transactions/call-waiters.ts';
 import type { WaitingTransactions } from '../waiting-transactions/waiting-transactions.ts';

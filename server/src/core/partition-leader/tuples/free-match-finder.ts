@@ -4,7 +4,7 @@ import { merge } from '../../../base/collections.ts';
 import type { SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
-import { rowContentBytes } from '../../partition/jobs/described.ts';
+import { rowContentBytes } from '../../partition/jobs/describe-tuples.ts';
 import { isLeftToWorkers } from '../../partition/jobs/job-life.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';

@@ -90,10 +90,10 @@ export class IntentWaits {
 
   /** Also call it when a read has been answered, or waits for matches again. */
   cancel(router: RouterId, call: CallId): void {
-    const { keptSearches } = this.#context;
-    if (this.#open.size + this.#reservations.size + keptSearches.count === 0) return;
+    const { pausedSearches } = this.#context;
+    if (this.#open.size + this.#reservations.size + pausedSearches.count === 0) return;
     const key = callKey(router, call);
-    keptSearches.drop(key);
+    pausedSearches.drop(key);
     this.#end(key, 'cancelled');
   }
 

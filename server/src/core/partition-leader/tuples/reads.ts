@@ -15,7 +15,7 @@ import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { describeRejection, rejected } from '../../../schema/rejections.ts';
 import { keyWork } from '../../partition/entry-work.ts';
 import { encodeKey, type UniqueKey } from '../../partition/grid/key-checks.ts';
-import { contentBytes, described, rowContentBytes } from '../../partition/jobs/described.ts';
+import { contentBytes, described, rowContentBytes } from '../../partition/jobs/describe-tuples.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
@@ -291,14 +291,14 @@ export class Reads implements RowObserver {
     done: (search: Search) => void,
     mayContinue: (search: Search) => boolean,
   ): void {
-    const { state, searches, keptSearches } = this.#context;
+    const { state, searches, pausedSearches } = this.#context;
     const { router, call } = caller;
-    const kept = keptSearches.count > 0 ? keptSearches.drop(callKey(router, call)) : undefined;
+    const kept = pausedSearches.count > 0 ? pausedSearches.drop(callKey(router, call)) : undefined;
     const search = kept ?? this.#context.searchFor(query);
     const keep = (): void => {
       // A long search that began again after each wait would always meet new intents.
       if (state.intents.changersOf(search.space, search.template).length > 0)
-        keptSearches.add(callKey(router, call), search);
+        pausedSearches.add(callKey(router, call), search);
       done(search);
     };
     if (kept?.resume(this.#sliceBytes)) keep();

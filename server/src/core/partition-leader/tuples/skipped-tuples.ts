@@ -4,7 +4,7 @@ import { present } from '../../../base/assert.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
-import { described, rowContentBytes } from '../../partition/jobs/described.ts';
+import { described, rowContentBytes } from '../../partition/jobs/describe-tuples.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-costs.ts';

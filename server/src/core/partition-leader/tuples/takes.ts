@@ -51,7 +51,7 @@ import { type IsAhead, noScope } from '../wait-queue/reservations.ts';
 import { earlierIntent } from './earlier-intents.ts';
 import { endingJobs, isMisfit } from './ending-jobs.ts';
 import { type FreeMatches, FreeMatchFinder, judgeForTake } from './free-match-finder.ts';
-import { isByAge, rankOf } from './rank.ts';
+import { isByAge, rankOf } from './offer-rank.ts';
 import { TakeSearch } from './take-search.ts';
 import {
   nextStates,

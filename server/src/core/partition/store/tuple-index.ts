@@ -12,7 +12,7 @@ import {
 } from '@tuplet/proto';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import { allFields, type FieldMask, maskOfPaths } from './field-mask.ts';
-import { abbreviate, comparePositions, noKey, sortKey } from './order.ts';
+import { abbreviate, comparePositions, noKey, sortKey } from './field-order.ts';
 import type { Row } from './rows.ts';
 import { type RowCursor, SortedRows } from './sorted-rows.ts';
 import type { TupleStore } from './tuple-store.ts';

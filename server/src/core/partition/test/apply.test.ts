@@ -11,7 +11,7 @@ import {
 } from '../../../base/ids.ts';
 import type { Command } from '../../../schema/gen/log.ts';
 import { levels } from '../../../schema/levels.ts';
-import { described } from '../jobs/described.ts';
+import { described } from '../jobs/describe-tuples.ts';
 import { SnapshotCut } from '../snapshot/snapshot.ts';
 import { tupleWork } from '../store/work-meter.ts';
 import { committing, incrementing, putting, taking } from './testing-changes.ts';

@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import type { LogIndex, Sequence, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Entry, Operation, SessionOperation } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
-import { described } from '../jobs/described.ts';
+import { described } from '../jobs/describe-tuples.ts';
 import { PartitionState } from '../partition-state.ts';
 import { SnapshotCut } from '../snapshot/snapshot.ts';
 import { stateHashOf } from '../snapshot/state-hash.ts';

@@ -16,7 +16,7 @@ import type {
 import type { CommittedResult, OutboxMessagePlace } from '../../../schema/gen/results.ts';
 import type { GridParts } from '../grid/definitions.ts';
 import { encodeKey, keyOfTuple } from '../grid/key-checks.ts';
-import { carryOut, resolve } from '../jobs/effects.ts';
+import { carryOut, resolve } from '../jobs/apply-effects.ts';
 import { copyOfStep } from '../jobs/steps.ts';
 import { finite } from '../store/deadlines.ts';
 import type { Footprint } from '../store/intents.ts';

@@ -6,9 +6,9 @@
  */
 import test from 'ava';
 import { Prng } from '../../../../test/prng.ts';
-import { StepKind, Transition } from '../change.ts';
+import { StepKind, Transition } from '../configuration-change.ts';
+import { ProgressState } from '../follower-progress.ts';
 import { type Message, noBytes } from '../message.ts';
-import { ProgressState } from '../progress.ts';
 import { Role } from '../state.ts';
 import { bytesOf, TestGroup, type TestOptions, type TestReplica } from './testing-group.ts';
 

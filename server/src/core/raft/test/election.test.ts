@@ -1,5 +1,5 @@
 import test from 'ava';
-import { StepKind, Transition } from '../change.ts';
+import { StepKind, Transition } from '../configuration-change.ts';
 import { Entry, EntryKind, Message, MessageKind, noBytes } from '../message.ts';
 import { Role } from '../state.ts';
 import { TestGroup, voteAnswer } from './testing-group.ts';

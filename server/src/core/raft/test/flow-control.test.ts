@@ -1,7 +1,7 @@
 import test from 'ava';
 import { isCaughtUp } from '../caught-up.ts';
+import { Inflights, Progress, ProgressState } from '../follower-progress.ts';
 import { MessageKind } from '../message.ts';
-import { Inflights, Progress, ProgressState } from '../progress.ts';
 import { TestGroup } from './testing-group.ts';
 
 test('a window is full when it reaches its limit of messages or bytes', (t) => {

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { StepKind, Transition } from '../change.ts';
+import { StepKind, Transition } from '../configuration-change.ts';
 import { noBytes } from '../message.ts';
 import { TestGroup, type TestReplica } from './testing-group.ts';
 

@@ -1,5 +1,6 @@
 import test from 'ava';
 import fc from 'fast-check';
+import { assertConfiguration, configurationOf, isJoint } from '../configuration.ts';
 import {
   applyChange,
   type Change,
@@ -7,9 +8,8 @@ import {
   changeSimply,
   StepKind,
   Transition,
-} from '../change.ts';
-import { decodeChange, encodeChange } from '../change-codec.ts';
-import { assertConfiguration, configurationOf, isJoint } from '../configuration.ts';
+} from '../configuration-change.ts';
+import { decodeChange, encodeChange } from '../configuration-change-codec.ts';
 import { EntryKind, Message, MessageKind, noBytes } from '../message.ts';
 import { Role } from '../state.ts';
 import { TestGroup } from './testing-group.ts';

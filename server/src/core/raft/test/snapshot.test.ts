@@ -1,9 +1,9 @@
 import test from 'ava';
 import { isCaughtUp } from '../caught-up.ts';
-import { StepKind, Transition } from '../change.ts';
 import { configurationOf } from '../configuration.ts';
+import { StepKind, Transition } from '../configuration-change.ts';
+import { Inflights, Progress, ProgressState } from '../follower-progress.ts';
 import { Message, MessageKind, noBytes, type Snapshot } from '../message.ts';
-import { Inflights, Progress, ProgressState } from '../progress.ts';
 import { TestGroup, type TestReplica, voteAnswer } from './testing-group.ts';
 
 /** A group in which replica 3 has missed entries that replica 1 has compacted. */

@@ -21,7 +21,7 @@ import {
 } from '../../../../test/gateway/vault.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 import { rules } from '../../access/method-rights.ts';
-import type { Pages } from '../../monitoring/operator-port.ts';
+import type { Pages } from '../../monitoring/http-port.ts';
 
 const services = {
   ...methods,

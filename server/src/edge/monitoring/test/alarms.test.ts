@@ -1,7 +1,7 @@
 import test from 'ava';
 import type { GroupId } from '../../../base/ids.ts';
 import { type AlarmKind, Alarms, type NodeCondition } from '../alarms.ts';
-import { Delays } from '../delays.ts';
+import { Delays } from '../disk-and-loop-delays.ts';
 import { freeSpaceOf } from '../disk-space.ts';
 
 const healthy: NodeCondition = {

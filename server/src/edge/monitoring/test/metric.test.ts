@@ -1,5 +1,5 @@
 import test from 'ava';
-import { Durations } from '../../../base/durations.ts';
+import { Durations } from '../../../base/duration-histogram.ts';
 import { collect, metricsText, value, values } from '../metric.ts';
 
 test('metrics have the text format of Prometheus', async (t) => {

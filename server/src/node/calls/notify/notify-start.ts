@@ -20,15 +20,15 @@ import { cursorInvalid, queryFingerprint } from '../router/context/cursors.ts';
 import type { SpaceRef } from '../router/context/request.ts';
 import type { SpaceDirectory } from '../router/context/routing.ts';
 import { type CursorPlace, decodeCursor, isLost, type Starts } from './cursor.ts';
+import { placeAtBirth, Relatives } from './follow-splits.ts';
 import {
   catchingUp,
   cursorCompacted,
   eventsUnavailable,
   type NotifyKind,
   NotifyStream,
-  type Wanted,
+  type PresentFilter,
 } from './notify.ts';
-import { placeAtBirth, Relatives } from './relatives.ts';
 
 /** The request that opens a stream. */
 export interface NotifyRequest {
@@ -42,7 +42,7 @@ export interface NotifyRequest {
    * tuples.
    */
   readonly cursor: Uint8Array | 'oldest' | 'all' | undefined;
-  readonly present: Wanted;
+  readonly present: PresentFilter;
   /** Whether the stream reports when it has caught up (semantics 8.16). */
   readonly sync?: boolean;
   /** Why the client must not read tuples. Undefined: it may. */

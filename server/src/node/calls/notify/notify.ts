@@ -17,7 +17,7 @@ import {
   labelOf,
   tuplesIn,
 } from '../../../core/partition/events/event-codec.ts';
-import { contentBytes } from '../../../core/partition/jobs/described.ts';
+import { contentBytes } from '../../../core/partition/jobs/describe-tuples.ts';
 import { allListed } from '../../../core/partition/notify-listing.ts';
 import { ComparisonMeter } from '../../../core/partition/store/comparison-meter.ts';
 import type { Failure } from '../../../schema/failure.ts';
@@ -30,7 +30,7 @@ import {
   positionMax,
 } from '../../network/event-sources/event-sources.ts';
 import { type CursorOrigin, type CursorPlace, encodeCursor } from './cursor.ts';
-import { afterMerge, placeAtBirth, type Relatives } from './relatives.ts';
+import { afterMerge, placeAtBirth, type Relatives } from './follow-splits.ts';
 
 /** How many events a notify stream checks in one step. This takes about 1 ms. */
 const notifyChecksMax = 1_000;
@@ -83,7 +83,7 @@ export interface NotifyMessage {
 }
 
 /** Which present tuples a stream sends. */
-export type Wanted = Pick<Listing, 'states' | 'failed' | 'follows'>;
+export type PresentFilter = Pick<Listing, 'states' | 'failed' | 'follows'>;
 
 /** How far one partition was read. */
 interface PartitionReading {
@@ -126,7 +126,7 @@ export class NotifyStream {
   readonly #origin: CursorOrigin;
   readonly #template: Template | undefined;
   readonly #kinds: ReadonlySet<NotifyKind>;
-  readonly #present: Wanted;
+  readonly #present: PresentFilter;
   readonly #ends: Map<PartitionId, LogIndex>;
   readonly #readings: PartitionReading[];
   readonly #relatives: Relatives;
@@ -159,7 +159,7 @@ export class NotifyStream {
       readonly origin: CursorOrigin;
       readonly template: Template | undefined;
       readonly kinds: ReadonlySet<NotifyKind>;
-      readonly present: Wanted;
+      readonly present: PresentFilter;
       /** The stream is not synced before it has read these partitions up to these revisions. */
       readonly ends: ReadonlyMap<PartitionId, LogIndex>;
       readonly places: readonly Pick<PartitionReading, 'partition' | 'place' | 'eventLog'>[];

@@ -10,7 +10,6 @@ import { toByteString } from '../../../schema/fields.ts';
 import type { ClaimOptions } from '../../../schema/gen/log.ts';
 import type { Call, CallPorts } from './context/call.ts';
 import { cursorInvalid, decodePageCursor, queryFingerprint } from './context/cursors.ts';
-import { bindToSpace } from './context/digest.ts';
 import type {
   AcknowledgeRequest,
   ChangeJobsRequest,
@@ -20,6 +19,7 @@ import type {
   Request,
   TakeRequest,
 } from './context/request.ts';
+import { bindToSpace } from './context/request-digest.ts';
 import { noSuchId, type RoutedSpace, type SpaceDirectory } from './context/routing.ts';
 import { type Arranger, arrangeCall } from './definitions/arrange-call.ts';
 import {

@@ -33,7 +33,6 @@ import {
 import type { FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { Partitions } from '../../network/partitions.ts';
 import type { Call } from './context/call.ts';
-import { digestOf } from './context/digest.ts';
 import {
   type Answer,
   type AnswerListener,
@@ -41,6 +40,7 @@ import {
   requestBytes,
   requestWork,
 } from './context/request.ts';
+import { digestOf } from './context/request-digest.ts';
 import { SpaceDirectory } from './context/routing.ts';
 import type { Priority, Use } from './context/user-account.ts';
 import { type CallMaker, makeCall } from './create-call.ts';

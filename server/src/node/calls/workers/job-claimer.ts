@@ -13,7 +13,7 @@ import { type Answer, retryPauseMs } from '../router/context/request.ts';
 import { Backlogs } from './backlogs.ts';
 import type { BatchBackoff } from './batch-backoff.ts';
 import { type ClaimedJob, detached } from './messages.ts';
-import { Standby, type StandbyTake, standbyMs } from './standby.ts';
+import { Standby, type StandbyTake, standbyMs } from './standby-takes.ts';
 import { WaitingBatch } from './waiting-batch.ts';
 import type { WorkerContext } from './worker-context.ts';
 import { sessionLost, type WorkerSessions } from './worker-sessions.ts';

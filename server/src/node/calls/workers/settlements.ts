@@ -7,7 +7,6 @@ import { originOf } from '../../../base/ids.ts';
 import { batchShrinking } from '../../../core/partition/jobs/job-life.ts';
 import { claimLost, type Failure, isFailure } from '../../../schema/failure.ts';
 import type { ClaimKey } from '../../../schema/gen/log.ts';
-import { storedRequestId } from '../router/context/digest.ts';
 import {
   type Answer,
   commitOf,
@@ -23,6 +22,7 @@ import {
   transactionOf,
   waitOfTransaction,
 } from '../router/context/request.ts';
+import { storedRequestId } from '../router/context/request-digest.ts';
 import { fieldOf } from '../router/transactions/commit.ts';
 import { type AssignedJob, type AssignedJobs, interruptionIn } from './assigned-jobs.ts';
 import type { BatchBackoff } from './batch-backoff.ts';

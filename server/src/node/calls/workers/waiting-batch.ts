@@ -1,6 +1,6 @@
 /** The claimed jobs that wait for the rest of their batch. A job leaves it when it should end. */
 import type { Cancel } from '../../../base/environment.ts';
-import { contentBytes } from '../../../core/partition/jobs/described.ts';
+import { contentBytes } from '../../../core/partition/jobs/describe-tuples.ts';
 import { interruptionIn, watchAfterMs, watchAgainMs } from './assigned-jobs.ts';
 import type { ClaimedJob } from './messages.ts';
 import type { WorkerContext } from './worker-context.ts';

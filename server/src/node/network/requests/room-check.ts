@@ -1,6 +1,10 @@
 /** Rejects a drain, or a higher number of replicas, that would not fit (thresholds.md). */
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
-import { Room, type RoomReports, shortfallFix } from '../../../core/cluster/room.ts';
+import {
+  RoomForReplicas,
+  type RoomReports,
+  shortfallFix,
+} from '../../../core/cluster/room-for-replicas.ts';
 import type { MapOutcome, MapProblem } from '../../../schema/gen/coordination.ts';
 import type { MapCommand } from '../../../schema/gen/map.ts';
 import type { MapPort } from '../../replicas/raft-groups/map-port.ts';
@@ -42,8 +46,8 @@ function roomProblem(
   command: MapCommand,
 ): MapProblem | undefined {
   const { replicaCount } = cluster;
-  const before = Room.shortfall(cluster, reports, { replicaCount });
-  const after = Room.shortfall(cluster, reports, {
+  const before = RoomForReplicas.shortfall(cluster, reports, { replicaCount });
+  const after = RoomForReplicas.shortfall(cluster, reports, {
     replicaCount: command.kind === 'set-replicas' ? command.count : replicaCount,
     ...(command.kind === 'set-node' && { drained: command.node }),
   });

@@ -4,11 +4,11 @@ import type { PartitionId, SpaceId } from '../../../base/ids.ts';
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import type { TupleUse } from '../../../core/partition/store/tuple-store.ts';
-import { reservesAt } from '../../../core/partition-leader/context/depths.ts';
 import {
   type Growth as ChangeGrowth,
   quotaUse,
 } from '../../../core/partition-leader/context/growth.ts';
+import { reservesAt } from '../../../core/partition-leader/context/pipeline-depths.ts';
 import type { SpaceUse } from '../../../schema/gen/coordination.ts';
 import type { Command, NewTuple } from '../../../schema/gen/log.ts';
 import type { SpaceQuotas, SpaceRecord, Split } from '../../../schema/gen/map.ts';

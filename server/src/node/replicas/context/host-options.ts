@@ -1,5 +1,5 @@
 import type { BugListener } from '../../../base/assert.ts';
-import type { Durations } from '../../../base/durations.ts';
+import type { Durations } from '../../../base/duration-histogram.ts';
 import type { Clock, Disk, Random } from '../../../base/environment.ts';
 import type { GroupId, PartitionId } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';

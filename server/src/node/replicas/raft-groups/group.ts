@@ -3,8 +3,8 @@ import { assert, present } from '../../../base/assert.ts';
 import { FormatError } from '../../../base/format-error.ts';
 import type { GroupId, LogIndex, SpaceId, Term, TimestampMs } from '../../../base/ids.ts';
 import { logPayloadBytesMax, outageMsMax } from '../../../base/limits.ts';
-import { decodeChange } from '../../../core/raft/change-codec.ts';
 import { votersOf } from '../../../core/raft/configuration.ts';
+import { decodeChange } from '../../../core/raft/configuration-change-codec.ts';
 import { bestSuccessor } from '../../../core/raft/membership.ts';
 import {
   type Entry,

@@ -1,6 +1,7 @@
 import { present } from '../../../base/assert.ts';
 import type { GroupId, LogIndex, Term } from '../../../base/ids.ts';
 import type { Configuration } from '../../../core/raft/configuration.ts';
+import { ProgressState } from '../../../core/raft/follower-progress.ts';
 import {
   type Entry,
   EntryKind,
@@ -9,7 +10,6 @@ import {
   type Snapshot,
 } from '../../../core/raft/message.ts';
 import { type RaftOptions, raftDefaults } from '../../../core/raft/options.ts';
-import { ProgressState } from '../../../core/raft/progress.ts';
 import { RaftNode, type StepOutcome, type Write } from '../../../core/raft/raft-node.ts';
 import { type RaftStart, Role } from '../../../core/raft/state.ts';
 import type { LogWrite } from '../../storage/entry.ts';

@@ -5,9 +5,9 @@
 
 import type { GroupId, LogIndex, NodeId, Term } from '../../../base/ids.ts';
 import { replicasDefault } from '../../../base/limits.ts';
-import { StepKind, Transition } from '../../../core/raft/change.ts';
-import { encodeChange } from '../../../core/raft/change-codec.ts';
 import { configurationOf, emptyConfiguration } from '../../../core/raft/configuration.ts';
+import { StepKind, Transition } from '../../../core/raft/configuration-change.ts';
+import { encodeChange } from '../../../core/raft/configuration-change-codec.ts';
 import { Entry, EntryKind, noBytes } from '../../../core/raft/message.ts';
 import type { InitialMember } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';

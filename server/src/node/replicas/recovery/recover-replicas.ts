@@ -17,13 +17,13 @@ import { SnapshotLoader } from '../../../core/partition/snapshot/snapshot-load.t
 import { stateHashOf } from '../../../core/partition/snapshot/state-hash.ts';
 import { divide } from '../../../core/partition/splits/division.ts';
 import { noFiles, type ReadRecord } from '../../../core/partition/store/file-references.ts';
-import { applyChange } from '../../../core/raft/change.ts';
-import { decodeChange } from '../../../core/raft/change-codec.ts';
 import {
   type Configuration,
   emptyConfiguration,
   isAlone,
 } from '../../../core/raft/configuration.ts';
+import { applyChange } from '../../../core/raft/configuration-change.ts';
+import { decodeChange } from '../../../core/raft/configuration-change-codec.ts';
 import { decodeConfiguration } from '../../../core/raft/configuration-codec.ts';
 import { type Entry, noBytes, type Snapshot } from '../../../core/raft/message.ts';
 import { readEntry } from '../../../schema/gen/log.ts';
@@ -34,7 +34,7 @@ import { withSnapshot } from '../../storage/find-snapshots.ts';
 import type { SnapshotSummary } from '../../storage/snapshot-file.ts';
 import { snapshotName } from '../../storage/snapshots.ts';
 import { Storage, type StorageOptions } from '../../storage/storage.ts';
-import type { KeptGroup } from '../../storage/survey.ts';
+import type { KeptGroup } from '../../storage/survey-folder.ts';
 import { StartError } from '../../system/start-error.ts';
 import { Slice } from '../context/turn-slice.ts';
 import { applyOrStop } from '../raft-groups/failed-entries.ts';

@@ -16,7 +16,7 @@ import type { HostLife } from '../context/host-life.ts';
 import type { HostOptions } from '../context/host-options.ts';
 import type { Groups } from '../raft-groups/groups.ts';
 import type { PartitionGroup } from '../raft-groups/partition-group.ts';
-import { copyOf, isCopyOf, type Spilled, spilledIn } from './records.ts';
+import { copyOf, isCopyOf, type Spilled, spilledIn } from './file-records.ts';
 
 /** Size of the copies in one answer, in bytes. Calls between the two nodes wait behind it. */
 const batchBytes = 256 * 1_024;

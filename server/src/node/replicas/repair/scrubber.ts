@@ -9,7 +9,7 @@ import type { HostLife } from '../context/host-life.ts';
 import type { HostOptions } from '../context/host-options.ts';
 import type { AnyGroup, Groups } from '../raft-groups/groups.ts';
 import type { PartitionGroup } from '../raft-groups/partition-group.ts';
-import { spilledIn } from './records.ts';
+import { spilledIn } from './file-records.ts';
 import type { Repairer } from './repairer.ts';
 
 /** The scrubber pauses after it has read this many bytes. */

@@ -16,7 +16,7 @@ import type {
 } from '../../../base/ids.ts';
 import { raftTickMs, tickMs } from '../../../base/limits.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
-import { StepKind } from '../../../core/raft/change.ts';
+import { StepKind } from '../../../core/raft/configuration-change.ts';
 import { Message, MessageKind } from '../../../core/raft/message.ts';
 import { Role } from '../../../core/raft/state.ts';
 import type { FromLeader } from '../../../schema/gen/coordination.ts';

@@ -13,7 +13,7 @@ import { Prng } from '../../../../../test/prng.ts';
 import type { SpaceId } from '../../../../base/ids.ts';
 import type { StateLimits } from '../../../../base/limits.ts';
 import type { Order, Query } from '../../../../schema/gen/coordination.ts';
-import { comparePositions } from '../../../partition/store/order.ts';
+import { comparePositions } from '../../../partition/store/field-order.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import { committing, deletion, incrementing } from '../../../partition/test/testing-changes.ts';
 import {

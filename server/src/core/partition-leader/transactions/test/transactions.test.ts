@@ -304,7 +304,7 @@ test('T4: a sorted read that has waited does not return a tuple that was never f
   t.deepEqual(there.take('found'), []);
 });
 
-test('T8: a kept search that begins again with a new index misses no change', (t) => {
+test('T8: a paused search that begins again with a new index misses no change', (t) => {
   const there = newGroup(2);
   define(there, 'mail', { isUnique: true });
   for (let first = 100; first < 40_000; first += 1_000)

@@ -7,7 +7,7 @@ import {
   type SpaceId,
   type TupleId,
 } from '../../../../base/ids.ts';
-import { described } from '../../jobs/described.ts';
+import { described } from '../../jobs/describe-tuples.ts';
 import type { PartitionState } from '../../partition-state.ts';
 import { attemptOf, committing, completing, putting, writing } from '../../test/testing-changes.ts';
 import { away, Driver, home, loadState, op, record, tuple } from '../../test/testing-driver.ts';

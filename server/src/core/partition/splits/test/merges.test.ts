@@ -26,7 +26,7 @@ import {
   tuple,
   waitRequest,
 } from '../../test/testing-driver.ts';
-import { awaitsReceipts, isSmall } from '../close.ts';
+import { awaitsReceipts, isSmall } from '../close-child.ts';
 import { child, close, closeCommand, deliver, elsewhere, slot, split } from './testing-family.ts';
 
 const root = 1 as PartitionId;

@@ -6,7 +6,7 @@ import type { CloseCommand, MergeCommand, OutboxMessage } from '../../../../sche
 import type { Merge } from '../../../../schema/gen/map.ts';
 import { writeChildContents } from '../../../../schema/gen/snapshot.ts';
 import { Driver, home } from '../../test/testing-driver.ts';
-import { contentsOf } from '../close.ts';
+import { contentsOf } from '../close-child.ts';
 import { divide } from '../division.ts';
 
 export const child = 3 as PartitionId;

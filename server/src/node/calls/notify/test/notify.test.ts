@@ -9,10 +9,10 @@ import { comparedBytes } from '../../../../core/partition/store/test/testing-met
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
 import { levels } from '../../../../schema/levels.ts';
 import type { EventSources } from '../../../network/event-sources/event-sources.ts';
-import type { NotifyMessage, NotifyStream, Wanted } from '../notify.ts';
+import type { NotifyMessage, NotifyStream, PresentFilter } from '../notify.ts';
 import { type NotifyRequest, openNotify } from '../notify-start.ts';
 
-const everything: Wanted = { states: ['ready', 'claimed'], failed: false, follows: true };
+const everything: PresentFilter = { states: ['ready', 'claimed'], failed: false, follows: true };
 
 /** Partitions with an event log, and a stream over them. */
 class Bench {

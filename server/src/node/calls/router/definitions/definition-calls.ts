@@ -4,7 +4,7 @@ import { errorRow, identityOfValue, limits, valueText } from '@tuplet/proto';
 import { groupBy } from '../../../../base/group-by.ts';
 import type { CallId, PartitionId } from '../../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../../base/limits.ts';
-import { contentBytes } from '../../../../core/partition/jobs/described.ts';
+import { contentBytes } from '../../../../core/partition/jobs/describe-tuples.ts';
 import {
   answerTooLarge,
   type Failure,

@@ -9,11 +9,11 @@ import {
   noMeter,
   StoredTag,
 } from '@tuplet/proto';
+import { ExactSum } from '../../../../base/exact-sum.ts';
 import type { CallId, PartitionId, TupleId } from '../../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../../base/limits.ts';
-import { ExactSum } from '../../../../base/sum.ts';
-import { contentBytes } from '../../../../core/partition/jobs/described.ts';
-import { comparePositions, noKey, sortKey } from '../../../../core/partition/store/order.ts';
+import { contentBytes } from '../../../../core/partition/jobs/describe-tuples.ts';
+import { comparePositions, noKey, sortKey } from '../../../../core/partition/store/field-order.ts';
 import { ageOf, compareAges } from '../../../../core/partition/tuples/write.ts';
 import { aborted, noLeader, outcomeUnknown, tooManyMatches } from '../../../../schema/failure.ts';
 import type {

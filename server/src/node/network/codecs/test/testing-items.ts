@@ -20,6 +20,7 @@ import {
   type Value,
 } from '@tuplet/proto';
 import type { Prng } from '../../../../../test/prng.ts';
+import { ExactSum } from '../../../../base/exact-sum.ts';
 import type {
   GroupId,
   LogIndex,
@@ -34,7 +35,6 @@ import type {
   TimestampMs,
   TupleId,
 } from '../../../../base/ids.ts';
-import { ExactSum } from '../../../../base/sum.ts';
 import type {
   Answer,
   BetweenLeaders,

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { Tracker } from '../../../../core/raft/progress.ts';
+import { Tracker } from '../../../../core/raft/follower-progress.ts';
 import { nodeStatus } from '../node-status.ts';
 
 test('a replica that answers always counts as active, even right after a quorum check', (t) => {

@@ -1,6 +1,6 @@
 import { malformed, type Writer } from '@tuplet/proto';
 import test from 'ava';
-import { StepKind, Transition } from '../../../../core/raft/change.ts';
+import { StepKind, Transition } from '../../../../core/raft/configuration-change.ts';
 import { Entry, EntryKind, Message, MessageKind, noBytes } from '../../../../core/raft/message.ts';
 import { LevelTooLow } from '../../../../schema/levels.ts';
 import type { GroupEntry } from '../group.ts';

@@ -1,7 +1,7 @@
 import test from 'ava';
 import type { LogIndex } from '../../../../base/ids.ts';
-import { StepKind, Transition } from '../../../../core/raft/change.ts';
 import { configurationOf } from '../../../../core/raft/configuration.ts';
+import { StepKind, Transition } from '../../../../core/raft/configuration-change.ts';
 import { bestSuccessor } from '../../../../core/raft/membership.ts';
 import { Message, MessageKind, noBytes } from '../../../../core/raft/message.ts';
 import { emptyBatch } from './testing-groups.ts';

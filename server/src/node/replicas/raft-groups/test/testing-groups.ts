@@ -7,7 +7,7 @@ import { Prng } from '../../../../../test/prng.ts';
 import { present } from '../../../../base/assert.ts';
 import type { Clock } from '../../../../base/environment.ts';
 import type { GroupId, LogIndex } from '../../../../base/ids.ts';
-import { type ChangeStep, Transition } from '../../../../core/raft/change.ts';
+import { type ChangeStep, Transition } from '../../../../core/raft/configuration-change.ts';
 import { type Message, MessageKind, noBytes } from '../../../../core/raft/message.ts';
 import { electionTicks } from '../../../../core/raft/options.ts';
 import { levels } from '../../../../schema/levels.ts';

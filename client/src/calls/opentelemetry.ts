@@ -27,7 +27,7 @@ import { decodeValue, isTraceparent, isTracestate, Reader } from '@tuplet/proto'
 import type { CallRequestInit } from '@tuplet/proto/contract';
 import { TupletError } from '../base/error.ts';
 import { metaOf, type Trace } from '../tuples/answers.ts';
-import { firstField } from '../tuples/naming.ts';
+import { firstField } from '../tuples/named-fields.ts';
 import type { Call } from './call.ts';
 import type { SpaceAddress } from './space-address.ts';
 

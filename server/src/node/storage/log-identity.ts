@@ -8,7 +8,7 @@ import { checkFormat, dataFormat } from '../../base/format-error.ts';
 import { checksum } from '../system/checksum.ts';
 import { LogDamaged } from './damage.ts';
 import { getInteger, putInteger } from './frame.ts';
-import { readAround } from './read-around.ts';
+import { readAround } from './read-around-bad-sectors.ts';
 import { hasSegments, logFolder, removeIfThere } from './segments.ts';
 
 /** Name of the file in the data folder. */

@@ -7,7 +7,13 @@
  * uncommitted log never blocks it.
  */
 import { assert } from '../../base/assert.ts';
-import { type Change, type ChangeStep, leavesJoint, StepKind, Transition } from './change.ts';
+import {
+  type Change,
+  type ChangeStep,
+  leavesJoint,
+  StepKind,
+  Transition,
+} from './configuration-change.ts';
 import { noBytes } from './message.ts';
 
 const headBytes = 3;

@@ -7,7 +7,7 @@ import type { Entry } from '../../core/raft/message.ts';
 import { LogDamaged } from './damage.ts';
 import type { SnapshotBase, SnapshotMark } from './entry.ts';
 import { findSnapshots } from './find-snapshots.ts';
-import { hasIdentity, readIdentity } from './identity.ts';
+import { hasIdentity, readIdentity } from './log-identity.ts';
 import { readLog } from './recover-log.ts';
 import { Replay } from './replay.ts';
 import { hasSegments, logFolder } from './segments.ts';

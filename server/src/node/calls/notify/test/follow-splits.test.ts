@@ -5,7 +5,7 @@ import type { Cut, Merge, Split } from '../../../../schema/gen/map.ts';
 import type { StoredTuple } from '../../../../schema/gen/results.ts';
 import type { RoutedSpace } from '../../router/context/routing.ts';
 import { type CursorPlace, decodeCursor, encodeCursor } from '../cursor.ts';
-import { afterMerge, placeAtBirth, Relatives } from '../relatives.ts';
+import { afterMerge, placeAtBirth, Relatives } from '../follow-splits.ts';
 
 const slots = 16;
 const ids = Array.from({ length: 100 }, (_, at) => at + 2);

@@ -10,8 +10,8 @@ import { fieldNamePattern, kindNames, mostSimilar, positionalPath } from '@tuple
 import { UsageError } from '../terminal/exit.ts';
 import { formatValue } from './format.ts';
 import { formatTemplate } from './format-template.ts';
-import { combine, parseTemplate, parseTuple } from './language.ts';
 import { parseMatcher, parsePattern } from './matcher.ts';
+import { combine, parseTemplate, parseTuple } from './parse.ts';
 import { Scanner } from './scanner.ts';
 import { parseValue } from './value.ts';
 

@@ -16,11 +16,11 @@ import { definitionsWith, definitionText, holdsBack } from '../language/definiti
 import { formatValue } from '../language/format.ts';
 import { formatMatcher } from '../language/format-template.ts';
 import { shortened, type Tuple } from '../language/output.ts';
-import { ageText } from '../terminal/duration.ts';
+import { ageText } from '../terminal/durations-and-sizes.ts';
+import { type Compared, compare, type Mismatch, mismatchOf } from './explain-mismatch.ts';
 import { clientsOf, readSome, readSomeWith } from './find.ts';
 import { readDefinitions } from './held-back.ts';
 import type { IdleWorker, Kind } from './kinds.ts';
-import { type Compared, compare, type Mismatch, mismatchOf } from './mismatch.ts';
 import { shownQueue } from './wait-queues.ts';
 
 /** A worker that waits, but not for this job. */

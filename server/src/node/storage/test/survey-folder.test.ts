@@ -8,7 +8,7 @@ import { LogDamaged } from '../damage.ts';
 import { withSnapshot } from '../find-snapshots.ts';
 import { snapshotName } from '../snapshots.ts';
 import { Storage } from '../storage.ts';
-import { type KeptGroup, type Survey, survey } from '../survey.ts';
+import { type KeptGroup, type Survey, survey } from '../survey-folder.ts';
 
 const segment = 'log/000000000001';
 

@@ -3,11 +3,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import { isDate } from 'node:util/types';
 import { encodeTemplate, encodeTuple, Kind, kindNames, mostSimilar } from '@tuplet/proto';
-import { type Method, thrown } from '../base/caller.ts';
 import { errorFor, TupletError } from '../base/error.ts';
+import { type Method, thrown } from '../base/error-call-site.ts';
 import { rejectOption, shown } from '../base/options.ts';
-import { newMark } from './mark.ts';
-import { type Convert, Matcher, type Names, Nullable, Union } from './matched.ts';
+import { newMark } from './hidden-data.ts';
+import { type Convert, Matcher, type Names, Nullable, Union } from './matched-types.ts';
 import { FieldSchema, isSchema } from './schema.ts';
 import { type Converter, t, tupleTest } from './template.ts';
 import type { FieldDefinition, FieldTypes, TupleType } from './tuple-type.ts';

@@ -11,7 +11,7 @@ const searchesMax = 8;
 /** A router has given up on the attempt by then, in ms. */
 const keptMsMax = 10_000;
 
-export class KeptSearches {
+export class PausedSearches {
   readonly #context: LeaderBasics;
   /** By router and call, the oldest first. */
   readonly #all = new Map<string, { readonly search: Search; readonly endMs: number }>();

@@ -1,6 +1,6 @@
 import test from 'ava';
 import type { RatedLoad } from '../../cluster-status/rates.ts';
-import { Charted } from '../series.ts';
+import { Charted } from '../chart-series.ts';
 
 function load(name: string, ready: number, writes: number | null): RatedLoad {
   const perSecond = writes === null ? null : { writes, takes: 1, reads: 0, failures: 0 };

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { Durations } from '../durations.ts';
+import { Durations } from '../duration-histogram.ts';
 
 test('each duration is counted in the first bucket whose bound it does not exceed', (t) => {
   const durations = new Durations([0.001, 0.01]);

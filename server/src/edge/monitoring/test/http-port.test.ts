@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
-import { OperatorPort } from '../operator-port.ts';
+import { OperatorPort } from '../http-port.ts';
 
 async function start(t: ExecutionContext) {
   const clock = new HandClock();

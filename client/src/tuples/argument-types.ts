@@ -3,7 +3,7 @@
  * says what to do. The compiler then shows that string at the wrong field.
  */
 import type { Float, Timestamp } from '@tuplet/proto';
-import type { Deeper, Depth, Matcher, Rest } from './matched.ts';
+import type { Deeper, Depth, Matcher, Rest } from './matched-types.ts';
 import type { Named, TupleType } from './tuple-type.ts';
 import type { Value, Writable } from './value.ts';
 

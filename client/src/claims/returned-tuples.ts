@@ -1,7 +1,7 @@
 /** Finds the tuples that the function of `Claim.complete` returns, so that none is silently dropped. */
 import { errorFor } from '../base/error.ts';
 import { metaOf } from '../tuples/answers.ts';
-import { namingOf } from '../tuples/naming.ts';
+import { namingOf } from '../tuples/named-fields.ts';
 
 /**
  * Returns a list of new tuples as it is, and undefined for a value that is meant for the caller. Throws if it could be

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
-import { watchQuorum } from '../lost-quorum.ts';
+import { watchQuorum } from '../end-streams-without-quorum.ts';
 
 /** Clients that return at once, each time they are sent away. */
 class Bench {

@@ -1,6 +1,6 @@
 import test from 'ava';
 import type { PartitionId } from '../../../../base/ids.ts';
-import { Standby } from '../standby.ts';
+import { Standby } from '../standby-takes.ts';
 
 const partitions = [1, 2] as PartitionId[];
 

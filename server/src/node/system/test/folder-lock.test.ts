@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { testWith } from '../../../../test/test-with.ts';
-import { lockFolder } from '../lock.ts';
+import { lockFolder } from '../folder-lock.ts';
 
 function folder(t: ExecutionContext): string {
   const root = fs.mkdtempSync(join(tmpdir(), 'tuplet-lock-'));
@@ -15,7 +15,7 @@ function folder(t: ExecutionContext): string {
 
 /** A command that locks the folder, prints a line, and runs until its input ends. */
 function holder(root: string): string[] {
-  const script = `import { lockFolder } from '${new URL('../lock.js', import.meta.url)}';
+  const script = `import { lockFolder } from '${new URL('../folder-lock.js', import.meta.url)}';
     lockFolder(${JSON.stringify(root)});
     console.log('locked');
     process.stdin.resume();`;

@@ -16,13 +16,13 @@ export interface RoomReport {
 export type RoomReports = ReadonlyMap<NodeId, RoomReport | undefined>;
 
 /** Why a replica cannot move to a node. `unknown`: figures are missing. */
-export interface Obstacle {
+export interface LackOfRoom {
   readonly kind: 'full' | 'unknown';
   readonly message: string;
 }
 
 /** Replicas that the cluster needs, but that no node can take. */
-export interface Shortfall extends Obstacle {
+export interface Shortfall extends LackOfRoom {
   readonly replicas: number;
 }
 
@@ -43,7 +43,7 @@ type PlacedMap = Pick<ClusterMap, 'nodes' | 'node' | 'placements'>;
  * The room that nodes have left when all moves in the map are complete. It remembers nothing about
  * moves: a replica counts as incoming if the map places it on a node whose report lacks it.
  */
-export class Room {
+export class RoomForReplicas {
   readonly #map: PlacedMap;
   readonly #reports: RoomReports;
   /** The largest replica of each partition, if most of its voters have reported. The others may lag. */
@@ -61,7 +61,7 @@ export class Room {
   }
 
   /** Returns why a node cannot take a replica of a group, or undefined if it can. */
-  obstacle(group: GroupId, { id, name }: NodeRecord): Obstacle | undefined {
+  obstacle(group: GroupId, { id, name }: NodeRecord): LackOfRoom | undefined {
     // Every node already has the map.
     if (group === mapGroup) return undefined;
     const size = this.#sizes.get(group);
@@ -91,7 +91,7 @@ export class Room {
     reports: RoomReports,
     { replicaCount, drained }: { readonly replicaCount: number; readonly drained?: NodeId },
   ): Shortfall | undefined {
-    const room = new Room(map, reports);
+    const room = new RoomForReplicas(map, reports);
     const members = map.nodes().filter(({ id, state }) => state === 'member' && id !== drained);
     const sizeOf = ({ group }: { readonly group: GroupId }): Size =>
       room.#sizes.get(group) ?? noSize;
@@ -119,7 +119,7 @@ export class Room {
     placement: GroupPlacement,
     members: readonly NodeRecord[],
     replicaCount: number,
-  ): readonly (Obstacle & { readonly group: GroupId })[] {
+  ): readonly (LackOfRoom & { readonly group: GroupId })[] {
     const { group } = placement;
     const current = stayingOf(placement).map(({ node }) => node);
     const holders = members.filter(({ id }) => current.includes(id));
@@ -195,7 +195,7 @@ export class Room {
   }
 }
 
-function combine(obstacles: readonly Obstacle[]): Obstacle {
+function combine(obstacles: readonly LackOfRoom[]): LackOfRoom {
   const messages = new Set(obstacles.map(({ message }) => message));
   return {
     kind: obstacles.some(({ kind }) => kind === 'full') ? 'full' : 'unknown',

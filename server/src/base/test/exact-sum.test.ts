@@ -1,5 +1,5 @@
 import test from 'ava';
-import { ExactSum } from '../sum.ts';
+import { ExactSum } from '../exact-sum.ts';
 
 const { MAX_VALUE: max, MIN_VALUE: min, POSITIVE_INFINITY: infinity } = Number;
 

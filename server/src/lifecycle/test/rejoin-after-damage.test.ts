@@ -10,7 +10,7 @@ import type { JoinRequest } from '../../schema/gen/peer.ts';
 import { levels } from '../../schema/levels.ts';
 import { readNodeIdentity, writeNodeIdentity } from '../identity.ts';
 import { type JoinOptions, join } from '../join.ts';
-import { rejoin, rejoinProblem } from '../rejoin.ts';
+import { rejoin, rejoinProblem } from '../rejoin-after-damage.ts';
 
 const two = 2 as NodeId;
 const joined = { cluster: 'c'.repeat(32), node: two, nodes: [] };

@@ -55,7 +55,7 @@ export class Progress {
   wantsCommits = false;
   /** Whether new entries wait for `sendDeferred`, because other members make a majority sooner. */
   isDeferred = false;
-  /** The highest round of heartbeats that this replica has answered (see reads.ts). */
+  /** The highest round of heartbeats that this replica has answered (see read-index.ts). */
   round = 0;
   /** The last round after which the replica rests. 0 if it does not. */
   restRound = 0;

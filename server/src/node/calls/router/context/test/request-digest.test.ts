@@ -1,6 +1,6 @@
 import { encodeTemplate, encodeTuple, type MatcherSpec } from '@tuplet/proto';
 import test from 'ava';
-import { digestOf } from '../digest.ts';
+import { digestOf } from '../request-digest.ts';
 
 const write = (...fields: readonly (string | number)[]) => ({ tuple: encodeTuple(fields) });
 

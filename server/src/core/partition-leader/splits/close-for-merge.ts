@@ -6,7 +6,7 @@ import {
   contentsBytesMax,
   contentsOf,
   isSmall,
-} from '../../partition/splits/close.ts';
+} from '../../partition/splits/close-child.ts';
 import type { LeaderBasics } from '../context/leader-basics.ts';
 import { hasUnknownSpace, isOwn } from '../context/own-definitions.ts';
 

@@ -4,7 +4,7 @@
  */
 import { isIP } from 'node:net';
 import { type Checks, checkFlag, checkOptions, rejectOption, unchecked } from '../base/options.ts';
-import { isSocket, type Servers } from './address.ts';
+import { isSocket, type Servers } from './cluster-url.ts';
 
 /**
  * A file with a certificate, key or token. The client reads it again for each new connection or gRPC

@@ -1,9 +1,9 @@
 /** Knows whether the running code belongs to a transaction or a handler, and rejects the calls that it must not make. */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import type { Method } from '../base/caller.ts';
 import { errorFor, type TupletError } from '../base/error.ts';
+import type { Method } from '../base/error-call-site.ts';
 import { warnOnce } from '../base/warn-once.ts';
-import type { Location } from '../grpc/address.ts';
+import type { Location } from '../grpc/cluster-url.ts';
 import type { Written } from '../tuples/written.ts';
 
 /** The client and the space of a call. */

@@ -1,6 +1,6 @@
 import test from 'ava';
-import { StepKind, Transition } from '../change.ts';
 import { isJoint } from '../configuration.ts';
+import { StepKind, Transition } from '../configuration-change.ts';
 import { MessageKind, noBytes } from '../message.ts';
 import { Role } from '../state.ts';
 import { TestGroup, type TestReplica } from './testing-group.ts';

@@ -6,18 +6,18 @@ import { DecodeError, malformed, readStatus } from '@tuplet/proto';
 import type { ReplyResponse } from '@tuplet/proto/contract';
 import { errorFor, TupletError } from '../base/error.ts';
 import { backOffMs } from './back-off.ts';
-import type { EngineEnvironment } from './environment.ts';
-import type { Operation } from './operation.ts';
 import {
   answerUnreadable,
   closedWhileWaiting,
   sessionExpired,
   takeUnconfirmed,
   timedOut,
-} from './reasons.ts';
+} from './client-errors.ts';
+import type { EngineEnvironment } from './environment.ts';
+import type { Operation } from './operation.ts';
+import { errorOf } from './server-errors.ts';
 import { isSessionOver } from './session.ts';
 import { SharedCall, type SharedCallHost } from './shared-call.ts';
-import { errorOf } from './status.ts';
 
 /** Even an idle client tells the partitions to drop results of this many bytes (thresholds.md). */
 const largeResultBytes = 16_384;
