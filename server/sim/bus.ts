@@ -6,7 +6,7 @@
 
 import type { Cancel } from '../src/base/environment.ts';
 import type { PartitionId, RouterId } from '../src/base/ids.ts';
-import type { Partitions } from '../src/node/network/partitions.ts';
+import type { Partitions } from '../src/node/network/leader-access.ts';
 import type { PartitionHost } from '../src/node/replicas/partition-host.ts';
 import type { FromLeader, ToLeader } from '../src/schema/gen/coordination.ts';
 import type { Prng } from '../test/prng.ts';

@@ -6,8 +6,12 @@ import { type Cancel, type Clock, DiskError, type Random } from '../src/base/env
 import type { GroupId, LogIndex, Term } from '../src/base/ids.ts';
 import { Entry, EntryKind } from '../src/core/raft/message.ts';
 import type { LogWrite, SnapshotMark } from '../src/node/storage/entry.ts';
-import { type LogOptions, type OpenedLog, WriteAheadLog } from '../src/node/storage/log.ts';
 import { type OpenedStorage, Storage } from '../src/node/storage/storage.ts';
+import {
+  type LogOptions,
+  type OpenedLog,
+  WriteAheadLog,
+} from '../src/node/storage/write-ahead-log.ts';
 import { SimDisk, type SimDiskOptions } from './disk.ts';
 
 /** A small random generator: mulberry32. */

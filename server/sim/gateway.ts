@@ -13,7 +13,7 @@ import { UnsentBytes } from '../src/edge/limits/unsent-bytes.ts';
 import type { Answer, Request } from '../src/node/calls/router/context/request.ts';
 import { Router } from '../src/node/calls/router/router.ts';
 import type { EventSources } from '../src/node/network/event-sources/event-sources.ts';
-import type { Partitions } from '../src/node/network/partitions.ts';
+import type { Partitions } from '../src/node/network/leader-access.ts';
 import type { Link, LinkEvents, SimNetwork } from './network.ts';
 import type { SimProcess } from './scheduler.ts';
 import { SimCall, SimStream } from './stream.ts';

@@ -33,7 +33,7 @@ loops.startTicks = function (this: TurnLoop): void {
   startTicks.call(this);
 };
 
-const logs = await prototypeIn<WriteAheadLog>('node/storage/log.js', 'WriteAheadLog');
+const logs = await prototypeIn<WriteAheadLog>('node/storage/write-ahead-log.js', 'WriteAheadLog');
 const { append } = logs;
 logs.append = function (this: WriteAheadLog, ...args): void {
   log = this;

@@ -1,12 +1,17 @@
-import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { checkServerIdentity, createSecureContext, type SecureContext } from 'node:tls';
 import { ChannelCredentials, type ChannelOptions, Metadata } from '@grpc/grpc-js';
-import { looksSecret } from '@tuplet/proto';
 import { unrefSockets } from '@tuplet/proto/grpc-internals';
-import { errorFor, messageOf } from '../base/error.ts';
 import { DialedClient } from './dialed-client.ts';
-import { type FileSource, hostOf, isToken, mayDial, type Security } from './tls-and-tokens.ts';
+import {
+  contentOf,
+  type FileSource,
+  hostOf,
+  isFile,
+  mayDial,
+  type Security,
+  tokenIn,
+} from './tls-and-tokens.ts';
 
 /** Creates the client's connections, with their certificates and the access token. */
 export class Dialer {
@@ -99,39 +104,5 @@ export class Dialer {
       if (this.#context === undefined) throw error;
     }
     return this.#context;
-  }
-}
-
-/** Returns the first non-empty line of a file. Errors never quote the content, because it is secret. */
-function tokenIn(file: string): string {
-  const setting = '--token-file, TUPLET_TOKEN_FILE or the SDK option token';
-  const token = contentOf({ file }, setting).toString().trim().split(/\s*\n/, 1)[0] ?? '';
-  if (isToken(token)) return token;
-  throw errorFor(
-    'REQUEST_INVALID',
-    `${file} must contain a token, without spaces, in its first non-empty line`,
-  );
-}
-
-type Source = Uint8Array | string | FileSource | undefined;
-
-function isFile(source: Source): source is FileSource {
-  return typeof source === 'object' && 'file' in source;
-}
-
-/** `setting` names the options that can contain the path. */
-function contentOf(source: Uint8Array | string | FileSource, setting: string): Buffer {
-  if (!isFile(source)) return Buffer.from(source);
-  try {
-    return readFileSync(source.file);
-  } catch (cause) {
-    // The error quotes the path. Some programs get the secret itself instead of a path.
-    if (looksSecret(source.file))
-      throw errorFor(
-        'REQUEST_INVALID',
-        `expected the path of a file in ${setting}, got a text that looks like a token or a key`,
-      );
-    const message = `cannot read the file in ${setting}: ${messageOf(cause)}`;
-    throw errorFor('REQUEST_INVALID', message, { cause });
   }
 }

@@ -2,14 +2,16 @@
  * Where the certificates and the token of a client come from, and to which servers the token can be
  * sent.
  */
+import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
+import { looksSecret } from '@tuplet/proto';
+import { errorFor, messageOf } from '../base/error.ts';
 import { type Checks, checkFlag, checkOptions, rejectOption, unchecked } from '../base/options.ts';
 import { isSocket, type Servers } from './cluster-url.ts';
 
 /**
  * A file with a certificate, key or token. The client reads it again for each new connection or gRPC
- * call, so
- * you can replace it at any time.
+ * call, so you can replace it at any time.
  */
 export interface FileSource {
   readonly file: string;
@@ -111,7 +113,7 @@ export function hostOf(address: string): string {
 }
 
 /** Whether a text can be sent as a token. */
-export function isToken(text: string): boolean {
+function isToken(text: string): boolean {
   return /^[!-~]+$/.test(text);
 }
 
@@ -160,4 +162,38 @@ function environmentTls({
       : {}),
     ...(TUPLET_SERVER_NAME ? { serverName: TUPLET_SERVER_NAME } : {}),
   };
+}
+
+/** Returns the first non-empty line of a file. Errors never quote the content, because it is secret. */
+export function tokenIn(file: string): string {
+  const setting = '--token-file, TUPLET_TOKEN_FILE or the SDK option token';
+  const token = contentOf({ file }, setting).toString().trim().split(/\s*\n/, 1)[0] ?? '';
+  if (isToken(token)) return token;
+  throw errorFor(
+    'REQUEST_INVALID',
+    `${file} must contain a token, without spaces, in its first non-empty line`,
+  );
+}
+
+type Source = Uint8Array | string | FileSource | undefined;
+
+export function isFile(source: Source): source is FileSource {
+  return typeof source === 'object' && 'file' in source;
+}
+
+/** `setting` names the options that can contain the path. */
+export function contentOf(source: Uint8Array | string | FileSource, setting: string): Buffer {
+  if (!isFile(source)) return Buffer.from(source);
+  try {
+    return readFileSync(source.file);
+  } catch (cause) {
+    // The error quotes the path. Some programs get the secret itself instead of a path.
+    if (looksSecret(source.file))
+      throw errorFor(
+        'REQUEST_INVALID',
+        `expected the path of a file in ${setting}, got a text that looks like a token or a key`,
+      );
+    const message = `cannot read the file in ${setting}: ${messageOf(cause)}`;
+    throw errorFor('REQUEST_INVALID', message, { cause });
+  }
 }

@@ -1,7 +1,7 @@
 /** The rules for the placement of replicas after the quiet phase. */
 import type { GroupId, NodeId } from '../../src/base/ids.ts';
 import type { ClusterMap } from '../../src/core/cluster/cluster-map.ts';
-import { isMoving, mapGroup } from '../../src/core/cluster/placements.ts';
+import { isMoving, mapGroup } from '../../src/core/cluster/placement-table.ts';
 import { nextMove } from '../../src/core/cluster/plan-replica-moves.ts';
 import type { ClusterNode } from '../partition/cluster-node.ts';
 import type { RunRecord } from '../run-record.ts';

@@ -5,11 +5,11 @@
 import type { GroupId, NodeId, PartitionId } from '../../src/base/ids.ts';
 import type { ClusterMap } from '../../src/core/cluster/cluster-map.ts';
 import type { ClusterView } from '../../src/core/cluster/cluster-view.ts';
-import { stayingOf } from '../../src/core/cluster/placements.ts';
+import { stayingOf } from '../../src/core/cluster/placement-table.ts';
 import { isJoint } from '../../src/core/raft/configuration.ts';
 import { DroppedSpaces } from '../../src/node/calls/router/dropped-spaces.ts';
 import type { EventSources } from '../../src/node/network/event-sources/event-sources.ts';
-import type { Partitions } from '../../src/node/network/partitions.ts';
+import type { Partitions } from '../../src/node/network/leader-access.ts';
 import { PeerTransport } from '../../src/node/network/peer-transport.ts';
 import { Allocator } from '../../src/node/placement/allocator.ts';
 import { LayoutDriver } from '../../src/node/placement/layout-driver.ts';

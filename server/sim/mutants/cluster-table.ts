@@ -4,7 +4,7 @@ import { type Edit, focused, type Mutant } from './table.ts';
 const reconciler = 'server/dist/src/node/placement/reconciler.js';
 const allocator = 'server/dist/src/node/placement/allocator.js';
 const change = 'server/dist/src/core/cluster/membership-change.js';
-const placements = 'server/dist/src/core/cluster/placements.js';
+const placements = 'server/dist/src/core/cluster/placement-table.js';
 const clusterMap = 'server/dist/src/core/cluster/cluster-map.js';
 const plan = 'server/dist/src/core/cluster/plan-replica-moves.js';
 const machines = 'server/dist/src/core/cluster/machines.js';

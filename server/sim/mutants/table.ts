@@ -55,7 +55,7 @@ const home = 'server/dist/src/core/partition-leader/sessions/sessions.js';
 const reads = 'server/dist/src/core/partition-leader/tuples/reads.js';
 const search = 'server/dist/src/core/partition-leader/search/search.js';
 const housekeeping = 'server/dist/src/core/partition-leader/housekeeping.js';
-const log = 'server/dist/src/node/storage/log.js';
+const log = 'server/dist/src/node/storage/write-ahead-log.js';
 const snapshotter = 'server/dist/src/node/replicas/snapshots/snapshotter.js';
 const notifyStart = 'server/dist/src/node/calls/notify/notify-start.js';
 const ownSessions = 'server/dist/src/node/calls/router/sessions/node-sessions.js';
@@ -481,19 +481,19 @@ const storageMutants: readonly Mutant[] = [
     'await snapshots.removeDead(opened',
     'void (opened',
   ]),
-  ofStorage('the log is kept under a snapshot with another term', 'contents.js', [
+  ofStorage('the log is kept under a snapshot with another term', 'log-contents.js', [
     'return term !== undefined && term !== mark.term;',
     'return false;',
   ]),
-  ofStorage('the log is dropped under a snapshot with the same term', 'contents.js', [
+  ofStorage('the log is dropped under a snapshot with the same term', 'log-contents.js', [
     'return term !== undefined && term !== mark.term;',
     'return true;',
   ]),
-  ofStorage('a small write is split into several frames', 'log.js', [
+  ofStorage('a small write is split into several frames', 'write-ahead-log.js', [
     'const halves = bytes > this.#writeBytesMax ? halvesOf(write) : [];',
     'const halves = halvesOf(write);',
   ]),
-  ofStorage('a repeated append is split into several frames', 'log.js', [
+  ofStorage('a repeated append is split into several frames', 'write-ahead-log.js', [
     'this.save({ group, entries })',
     'this.save({ group, entries, hardState: this.#contents.of(group).hardState })',
   ]),

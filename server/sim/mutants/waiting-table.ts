@@ -5,6 +5,7 @@ import type { Mutant } from './table.ts';
 const queue = `${leader}/wait-queue/wait-queue.js`;
 const reservations = `${leader}/wait-queue/reservations.js`;
 const turns = `${leader}/waiting-transactions/turns.js`;
+const keptTurns = `${leader}/waiting-transactions/kept-turns.js`;
 const transactions = `${leader}/waiting-transactions/waiting-transactions.js`;
 const jobWaiters = `${leader}/waiting-transactions/job-waiters.js`;
 const windows = `${leader}/waiting-transactions/reader-windows.js`;
@@ -60,7 +61,7 @@ export const waitingMutants: readonly Mutant[] = [
     ';',
   ),
   one('Q7: a transaction keeps no turn', transactions, 'entering.kept ?? []', '[]'),
-  one('Q7: a kept turn never ends', transactions, '2 * firstMs * needs.length', 'Infinity'),
+  one('Q7: a kept turn never ends', keptTurns, 'keepsFactor * firstMs * needs.length', 'Infinity'),
   one(
     'Q8: a waiter with a need ignores its other reads',
     transactions,

@@ -7,7 +7,7 @@ import type { GroupId, NodeId, PartitionId, RouterId } from '../../src/base/ids.
 import type { ClusterView } from '../../src/core/cluster/cluster-view.ts';
 import { type Message, MessageKind } from '../../src/core/raft/message.ts';
 import type { EventSources } from '../../src/node/network/event-sources/event-sources.ts';
-import type { Partitions } from '../../src/node/network/partitions.ts';
+import type { Partitions } from '../../src/node/network/leader-access.ts';
 import { MapClient } from '../../src/node/network/requests/map-client.ts';
 import type { AnswerTo } from '../../src/node/network/requests/peer-rpc.ts';
 import type { Peers } from '../../src/node/replicas/context/peers.ts';

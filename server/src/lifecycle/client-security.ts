@@ -14,7 +14,7 @@ import type { Monitor } from '../edge/monitoring/monitor.ts';
 import type { Router } from '../node/calls/router/router.ts';
 import { type CertificateUse, certificatesFrom } from '../node/network/tls/certificate-files.ts';
 import { hostClock } from '../node/system/clock.ts';
-import type { NodeLog } from './log-node-events.ts';
+import type { NodeLog } from './logging/node-events.ts';
 import type { NodeOptions } from './node.ts';
 
 /** TLS for clients. The files are in PEM format and are reloaded when they change. */

@@ -11,7 +11,7 @@ import type { ClusterMap } from '../core/cluster/cluster-map.ts';
 import type { PartitionHost } from '../node/replicas/partition-host.ts';
 import type { NodeStatus } from '../schema/gen/coordination.ts';
 import { type JsonFile, readJson, writeJson } from './json-file.ts';
-import type { NodeLog } from './log-node-events.ts';
+import type { NodeLog } from './logging/node-events.ts';
 
 /** How often the clocks are compared, in ms. */
 const compareMs = 1_000;

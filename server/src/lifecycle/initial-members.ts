@@ -10,7 +10,7 @@ import type { PeerCredentials } from '../node/network/tls/peer-credentials.ts';
 import type { JoinRequest } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';
 import type { NodeIdentity } from './identity.ts';
-import { LogRateLimit } from './log-rate-limit.ts';
+import { LogRateLimit } from './logging/rate-limit.ts';
 
 interface BootstrapperOptions {
   readonly self: NodeId;

@@ -64,8 +64,8 @@ import {
 import { ClockWatch } from './clock-watch.ts';
 import { endEarlierPrograms, watchPrograms } from './ended-programs.ts';
 import { checkFolderFormat } from './folder-format.ts';
-import { ClusterChangeLog } from './log-cluster-changes.ts';
-import { NodeLog } from './log-node-events.ts';
+import { ClusterChangeLog } from './logging/cluster-changes.ts';
+import { NodeLog } from './logging/node-events.ts';
 import { Membership, type PeerPort } from './membership.ts';
 import {
   aloneStart,

@@ -5,7 +5,7 @@
 import type { Disk } from '../base/environment.ts';
 import type { NodeId } from '../base/ids.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
-import { votersOf } from '../core/cluster/placements.ts';
+import { votersOf } from '../core/cluster/placement-table.ts';
 import type { JoinVerdict } from '../node/network/connections/peer-server.ts';
 import { LogDamaged, SnapshotDamaged } from '../node/storage/damage.ts';
 import { StartError } from '../node/system/start-error.ts';

@@ -12,7 +12,7 @@ import { present } from '../../src/base/assert.ts';
 import type { Cancel, Clock, Disk } from '../../src/base/environment.ts';
 import type { NodeId } from '../../src/base/ids.ts';
 import { tickMs } from '../../src/base/limits.ts';
-import { mapGroup } from '../../src/core/cluster/placements.ts';
+import { mapGroup } from '../../src/core/cluster/placement-table.ts';
 import { type NodeOptions, type RunningNode, startNode } from '../../src/lifecycle/node.ts';
 import type { HandClock } from '../../src/lifecycle/test-node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';

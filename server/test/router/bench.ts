@@ -17,7 +17,7 @@ import { Lineage } from '../../src/core/cluster/lineage.ts';
 import type { Answer } from '../../src/node/calls/router/context/request.ts';
 import { Router, type RouterLimits } from '../../src/node/calls/router/router.ts';
 import type { SessionOwner } from '../../src/node/calls/router/sessions/session-owner.ts';
-import type { Partitions } from '../../src/node/network/partitions.ts';
+import type { Partitions } from '../../src/node/network/leader-access.ts';
 import type { FromLeader, ToLeader } from '../../src/schema/gen/coordination.ts';
 import type { SpaceRecord, Split } from '../../src/schema/gen/map.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';

@@ -5,7 +5,7 @@ import { templateBytes } from '@tuplet/client/internal';
 import test, { type ExecutionContext } from 'ava';
 import type { ClusterSample } from '../../src/cli/cluster-status/rates.ts';
 import { explained } from '../../src/cli/commands/explain-command.ts';
-import { storyOf } from '../../src/cli/commands/job-command.ts';
+import { storyOf } from '../../src/cli/commands/job-story-command.ts';
 import { poll } from '../../src/cli/jobs/cluster-sample.ts';
 import { idleWorkers, kindsOf } from '../../src/cli/jobs/kinds.ts';
 import { causeOfWait, StuckFinder } from '../../src/cli/jobs/why-jobs-wait.ts';

@@ -1,7 +1,7 @@
 /** What the pages of the console find and change, without a browser. */
 import { t as m, metaOf, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
-import { storyOf } from '../../src/cli/commands/job-command.ts';
+import { storyOf } from '../../src/cli/commands/job-story-command.ts';
 import type { Search } from '../../src/cli/console/api.ts';
 import { consoleCalls } from '../../src/cli/console/calls.ts';
 import { Feed } from '../../src/cli/console/feed.ts';

@@ -2,7 +2,7 @@
 import { type Client, connect, t as m, type Space } from '@tuplet/client';
 import test from 'ava';
 import { explained } from '../../src/cli/commands/explain-command.ts';
-import { storyOf } from '../../src/cli/commands/job-command.ts';
+import { storyOf } from '../../src/cli/commands/job-story-command.ts';
 import { poll } from '../../src/cli/jobs/cluster-sample.ts';
 import { kindsOf } from '../../src/cli/jobs/kinds.ts';
 import { StuckFinder } from '../../src/cli/jobs/why-jobs-wait.ts';

@@ -12,7 +12,7 @@ import { present } from '../../base/assert.ts';
 import { dataFormat, FormatError } from '../../base/format-error.ts';
 import type { SpaceId, Term } from '../../base/ids.ts';
 import { decodeMessage, encodeMessage } from '../../base/wire-fields.ts';
-import { firstLaterReplica } from '../../core/cluster/placements.ts';
+import { firstLaterReplica } from '../../core/cluster/placement-table.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { TupleReader } from '../../core/partition/snapshot/tuple-reader.ts';
 import type { Family } from '../../core/partition/splits/family.ts';

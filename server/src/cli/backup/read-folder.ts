@@ -8,7 +8,7 @@ import type { GroupId, LogIndex, PartitionId, TupleId } from '../../base/ids.ts'
 import { decodeMessage } from '../../base/wire-fields.ts';
 import { ancestry, Lineage } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
-import { mapGroup } from '../../core/cluster/placements.ts';
+import { mapGroup } from '../../core/cluster/placement-table.ts';
 import { removeTuple } from '../../core/partition/jobs/job-life.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
 import { SnapshotCut } from '../../core/partition/snapshot/snapshot.ts';

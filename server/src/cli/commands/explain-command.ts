@@ -15,7 +15,7 @@ import { definitionJson, definitionText } from '../language/definitions.ts';
 import { formatTuple } from '../language/format.ts';
 import { positionIn, templateIn } from '../language/named-fields.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../language/output.ts';
-import { causeFor, causeText, statusOf } from './job-command.ts';
+import { causeFor, causeText, statusOf } from './job-story-command.ts';
 import { addOrderOptions } from './tuple-commands.ts';
 
 /** The oldest of the ready tuples that fail on the same conditions of a template, and their number. */

@@ -24,7 +24,7 @@ import { formatAge, parseTime } from '../terminal/durations-and-sizes.ts';
 import { UsageError } from '../terminal/exit.ts';
 import { say } from '../terminal/terminal.ts';
 import { addChangeCommands } from './change-commands.ts';
-import { addJob } from './job-command.ts';
+import { addJob } from './job-story-command.ts';
 
 interface Summary {
   readonly state: TupleState;

@@ -29,7 +29,7 @@ import { instant, shortened, tupleStates } from '../language/output.ts';
 import { valueToJson } from '../language/value-json.ts';
 import { parseDuration } from '../terminal/durations-and-sizes.ts';
 import { say } from '../terminal/terminal.ts';
-import { statusOf } from './job-command.ts';
+import { statusOf } from './job-story-command.ts';
 
 export function addScheduleCommands(program: Command): void {
   const schedule = program

@@ -1,7 +1,7 @@
 /** One process of a server with several: runs a node as its supervisor orders. */
 import { resolve } from 'node:path';
 import { exitCodes } from '../../base/exit-codes.ts';
-import { mapGroup } from '../../core/cluster/placements.ts';
+import { mapGroup } from '../../core/cluster/placement-table.ts';
 import type { Pages } from '../../edge/monitoring/http-port.ts';
 import type { RunningNode } from '../../lifecycle/node.ts';
 import { explainStart } from '../../lifecycle/start-failure.ts';

@@ -45,7 +45,7 @@ import { MapResults } from './map-results.ts';
 import { mergeQuotas } from './merge-quotas.ts';
 import { isPresent, type NodeOutcome, Nodes, nodeProblem } from './nodes.ts';
 import { partitionIds } from './partition-ids.ts';
-import { childReplicaNodes, isMoving, mapGroup, Placements } from './placements.ts';
+import { childReplicaNodes, isMoving, mapGroup, Placements } from './placement-table.ts';
 import {
   historyProblem,
   readerBytesProblem,

@@ -8,7 +8,7 @@ import type { GroupPlacement, PlacedCommand, ReplicaPlace } from '../../schema/g
 import { isCaughtUp } from '../raft/caught-up.ts';
 import { isJoint } from '../raft/configuration.ts';
 import type { RaftStatus } from '../raft/raft-node.ts';
-import { mapGroup, stayingOf } from './placements.ts';
+import { mapGroup, stayingOf } from './placement-table.ts';
 
 /** What a leader knows about its group. */
 export type LeaderStatus = Pick<

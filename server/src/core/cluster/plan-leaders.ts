@@ -6,7 +6,7 @@ import { groupBy } from '../../base/group-by.ts';
 import type { GroupId, NodeId } from '../../base/ids.ts';
 import type { GroupPlacement } from '../../schema/gen/map.ts';
 import { Balance, type Loads } from './balance.ts';
-import { isMoving, mapGroup } from './placements.ts';
+import { isMoving, mapGroup } from './placement-table.ts';
 import { countsForBalance, type PlannedMap } from './plan-replica-moves.ts';
 
 /** A busy node may share no partition with an idle one. The work then passes through up to two other nodes. */

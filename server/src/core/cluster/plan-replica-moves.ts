@@ -16,7 +16,7 @@ import type {
 import { Balance, type Loads } from './balance.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { countMachines, mayShareMachine, shareMachine } from './machines.ts';
-import { crowdsMachine, isMoving, mapGroup, stayingOf, withJoining } from './placements.ts';
+import { crowdsMachine, isMoving, mapGroup, stayingOf, withJoining } from './placement-table.ts';
 import { bestBy } from './rendezvous.ts';
 import type { RoomForReplicas } from './room-for-replicas.ts';
 

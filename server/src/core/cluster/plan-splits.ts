@@ -3,7 +3,7 @@ import type { NodeId, PartitionId } from '../../base/ids.ts';
 import type { PlanSplit } from '../../schema/gen/coordination.ts';
 import type { PartitionLoad } from './balance.ts';
 import { countMachines } from './machines.ts';
-import { isMoving } from './placements.ts';
+import { isMoving } from './placement-table.ts';
 import type { PlannedMap } from './plan-replica-moves.ts';
 
 /** A node is busy if it has worked for this share of the last seconds, and overloaded at the second one. */

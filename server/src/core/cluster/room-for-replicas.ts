@@ -4,7 +4,7 @@ import type { NodeHealth, ReplicaSize } from '../../schema/gen/coordination.ts';
 import type { GroupPlacement, NodeRecord } from '../../schema/gen/map.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { shareMachine } from './machines.ts';
-import { mapGroup, stayingOf, votersOf } from './placements.ts';
+import { mapGroup, stayingOf, votersOf } from './placement-table.ts';
 
 /** What a node uses, and which replicas this includes. */
 export interface RoomReport {

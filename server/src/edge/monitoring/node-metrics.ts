@@ -1,7 +1,7 @@
 /** The metrics of a node that have no label `space`. */
 import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import { mapGroup } from '../../core/cluster/placements.ts';
+import { mapGroup } from '../../core/cluster/placement-table.ts';
 import type { PartitionHost } from '../../node/replicas/partition-host.ts';
 import type { MemoryLimit } from '../../node/system/memory-limit.ts';
 import { version } from '../../node/system/version.ts';

@@ -3,7 +3,7 @@ import { assert, type BugListener, present, rethrow, unreachable } from '../../b
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { GroupId, NodeId, PartitionId, RouterId, Term } from '../../base/ids.ts';
 import { hasLostQuorum } from '../../core/cluster/nodes.ts';
-import { mapGroup, votersOf } from '../../core/cluster/placements.ts';
+import { mapGroup, votersOf } from '../../core/cluster/placement-table.ts';
 import type { LeaderMove } from '../../core/cluster/plan-leaders.ts';
 import type { RoomReports } from '../../core/cluster/room-for-replicas.ts';
 import type { Message } from '../../core/raft/message.ts';
@@ -39,7 +39,7 @@ import type { PeerLinks } from './connections/peer-links.ts';
 import { ClusterEventSources } from './event-sources/cluster-event-sources.ts';
 import type { EventSources } from './event-sources/event-sources.ts';
 import { FrameBatcher, type OutboxLinks } from './frame-batcher.ts';
-import type { Partitions } from './partitions.ts';
+import type { Partitions } from './leader-access.ts';
 import { PeerDirectory } from './peer-directory.ts';
 import { GroupReads, stateAt } from './requests/group-reads.ts';
 import {

@@ -4,7 +4,7 @@ import { every } from '../../base/every.ts';
 import type { GroupId, NodeId, Term } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { isCutOff } from '../../core/cluster/nodes.ts';
-import { isMoving } from '../../core/cluster/placements.ts';
+import { isMoving } from '../../core/cluster/placement-table.ts';
 import { type LeaderMove, nextLeaderMove } from '../../core/cluster/plan-leaders.ts';
 import { nextMove } from '../../core/cluster/plan-replica-moves.ts';
 import { RoomForReplicas, type RoomReports } from '../../core/cluster/room-for-replicas.ts';

@@ -1,5 +1,5 @@
 import type { GroupId, NodeId } from '../../base/ids.ts';
-import { mapGroup } from '../../core/cluster/placements.ts';
+import { mapGroup } from '../../core/cluster/placement-table.ts';
 import type { MoveBlockers } from '../../core/cluster/plan-replica-moves.ts';
 import type { GroupPlacement } from '../../schema/gen/map.ts';
 

@@ -1,7 +1,7 @@
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
 import { type NextChange, nextChange } from '../../core/cluster/membership-change.ts';
-import { isMoving, mapGroup } from '../../core/cluster/placements.ts';
+import { isMoving, mapGroup } from '../../core/cluster/placement-table.ts';
 import { type ChangeStep, StepKind, Transition } from '../../core/raft/configuration-change.ts';
 import { noBytes } from '../../core/raft/message.ts';
 import type { GroupPlacement, PlacedCommand } from '../../schema/gen/map.ts';

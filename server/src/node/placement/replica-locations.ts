@@ -1,6 +1,6 @@
 import type { GroupId, NodeId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import { mapGroup } from '../../core/cluster/placements.ts';
+import { mapGroup } from '../../core/cluster/placement-table.ts';
 
 /**
  * Remembers the node of every replica that this process has seen in the map, even after its

@@ -6,7 +6,7 @@ import { spreadPrefix } from '../../core/cluster/plan-merges.ts';
 import type { MapCommand, Split } from '../../schema/gen/map.ts';
 import { RoutedSpace } from '../calls/router/context/routing.ts';
 import type { Arranged, Arranger } from '../calls/router/definitions/arrange-call.ts';
-import type { Partitions } from '../network/partitions.ts';
+import type { Partitions } from '../network/leader-access.ts';
 import type { PeerTransport } from '../network/peer-transport.ts';
 
 /** A test server spreads a tag over this many partitions. */

@@ -1,7 +1,7 @@
 import { assert, present } from '../../base/assert.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { frameBytesMax, logSegmentBytes } from '../../base/limits.ts';
-import { mapGroup } from '../../core/cluster/placements.ts';
+import { mapGroup } from '../../core/cluster/placement-table.ts';
 import { type Message, MessageKind } from '../../core/raft/message.ts';
 import type { Role } from '../../core/raft/state.ts';
 import type { Storage } from '../storage/storage.ts';

@@ -2,7 +2,7 @@ import { blockCount } from '@tuplet/proto';
 import { type GroupId, type LogIndex, type PartitionId, randomId } from '../../base/ids.ts';
 import { bootstrapLearners } from '../../core/cluster/machines.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
-import { mapGroup } from '../../core/cluster/placements.ts';
+import { mapGroup } from '../../core/cluster/placement-table.ts';
 import type { LogWrite } from '../storage/entry.ts';
 import type { Storage } from '../storage/storage.ts';
 import type { HostLife } from './context/host-life.ts';

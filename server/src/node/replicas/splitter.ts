@@ -2,7 +2,7 @@
 
 import { DiskError } from '../../base/environment.ts';
 import { turnSliceMs } from '../../base/limits.ts';
-import { childReplica } from '../../core/cluster/placements.ts';
+import { childReplica } from '../../core/cluster/placement-table.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { divide } from '../../core/partition/splits/division.ts';
 import type { Division } from '../../core/partition/splits/split-parts.ts';

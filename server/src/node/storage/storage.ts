@@ -8,13 +8,13 @@ import type { GroupId } from '../../base/ids.ts';
 import { LogDamaged } from './damage.ts';
 import type { RecoveredGroup, ReplicaRecord } from './entry.ts';
 import { FileStore, filesFolder } from './file-store.ts';
-import { type LogOptions, WriteAheadLog } from './log.ts';
 import { hasIdentity, openIdentity } from './log-identity.ts';
 import { logFolder } from './segments.ts';
 import type { SnapshotSummary } from './snapshot-file.ts';
 import { snapshotFolder } from './snapshot-name.ts';
 import type { SnapshotWriter } from './snapshot-writer.ts';
 import { SnapshotStore, type SnapshotStoreOptions } from './snapshots.ts';
+import { type LogOptions, WriteAheadLog } from './write-ahead-log.ts';
 
 export interface StorageOptions extends Omit<LogOptions, 'bases' | 'room'> {
   /**

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import type { Client, Space } from '@tuplet/client';
 import test from 'ava';
-import { storyOf } from '../../commands/job-command.ts';
+import { storyOf } from '../../commands/job-story-command.ts';
 import type { SearchResolver } from '../search.ts';
 import { allSpacesCalls } from '../search-all-spaces.ts';
 

@@ -2,7 +2,7 @@ import test from 'ava';
 import type { GroupId, NodeId } from '../../../base/ids.ts';
 import type { NodeState } from '../../../schema/gen/map.ts';
 import { hasLostQuorum, isCutOff } from '../nodes.ts';
-import { mapGroup } from '../placements.ts';
+import { mapGroup } from '../placement-table.ts';
 import { nextMove } from '../plan-replica-moves.ts';
 import { descriptionOf, PlannedCluster } from './testing-placement.ts';
 

@@ -16,7 +16,7 @@ import { ProgressState } from '../../raft/follower-progress.ts';
 import { placeInitialReplicas } from '../initial-placement.ts';
 import { type LeaderStatus, nextChange } from '../membership-change.ts';
 import { nodeProblem } from '../nodes.ts';
-import { isMoving, mapGroup, stayingOf } from '../placements.ts';
+import { isMoving, mapGroup, stayingOf } from '../placement-table.ts';
 import { nextLeaderMove } from '../plan-leaders.ts';
 import { nextMove } from '../plan-replica-moves.ts';
 import { descriptionOf, PlannedCluster } from './testing-placement.ts';

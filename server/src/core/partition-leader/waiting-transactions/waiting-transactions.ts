@@ -19,6 +19,7 @@ import { FairShares } from '../wait-queue/fair-shares.ts';
 import type { Demand, Waiter } from '../wait-queue/lane.ts';
 import { plus } from '../wait-queue/pending-amounts.ts';
 import { aheadOf, type Contender, type Reservation } from '../wait-queue/reservations.ts';
+import { KeptTurns } from './kept-turns.ts';
 import { afterEarlier, amountOf, matches } from './needs.ts';
 import { PeriodicReruns } from './periodic-reruns.ts';
 import { Reruns } from './reruns.ts';
@@ -64,12 +65,13 @@ export class WaitingTransactions {
   readonly #periodic: PeriodicReruns;
   /** By space, because a client can make up a place, and then by owner. */
   readonly #bySpace = new Map<SpaceId, Map<number, TransactionWaiter>>();
-  readonly #keeping = new Set<TransactionWaiter>();
+  readonly #kept: KeptTurns;
   #count = 0;
 
   constructor(context: LeaderContext) {
     this.#context = context;
     this.#turns = new Turns(context);
+    this.#kept = new KeptTurns(this.#turns);
     this.#shares = new FairShares((share) => context.waitQueue.reorder(share));
     this.#reruns = new Reruns((waiter) => this.#turns.wake(waiter));
     this.#periodic = new PeriodicReruns(context, (waiter) => this.#turns.wake(waiter));
@@ -80,7 +82,7 @@ export class WaitingTransactions {
   }
 
   get needsTicks(): boolean {
-    const hasTimers = this.#reruns.size + this.#keeping.size > 0;
+    const hasTimers = this.#reruns.size + this.#kept.size > 0;
     return hasTimers || this.#turns.needsTicks || this.#periodic.needsTicks;
   }
 
@@ -116,7 +118,7 @@ export class WaitingTransactions {
       else if (last.hasArrived) this.#turns.served(last, () => false);
       if (isInVain) waiter.beganMs = last.beganMs;
       if (isInVain && last.wokenFor !== undefined) last.share?.refund();
-      waiter.kept = this.#keepTurns(last, entering.kept ?? [], isInVain);
+      waiter.kept = this.#kept.keep(last, entering.kept ?? [], isInVain, this.#context.nowMs);
       this.#remove(last, true);
       for (const each of waiter.kept) this.#turns.enqueue(each);
     }
@@ -128,27 +130,6 @@ export class WaitingTransactions {
       this.#context.waitQueue.keepBlocking(waiter.lane, blocksSinceMs);
     this.#periodic.add(waiter, entering.reads);
     this.#watch(waiter, entering);
-  }
-
-  /**
-   * Q7: creates placeholders that keep a transaction first in the queues where it was already served. They expire, so
-   * that a resource does not stay idle while the transaction waits for another one.
-   */
-  #keepTurns(
-    last: TransactionWaiter,
-    needs: readonly Need[],
-    isInVain: boolean,
-  ): TransactionWaiter[] {
-    const { nowMs } = this.#context;
-    return [last, ...(last.kept ?? [])].flatMap((had) => {
-      const { firstMs = 0, isGone } = had;
-      if (firstMs === 0 || isGone || !needs.some((need) => isSameNeed(need, had.need))) return [];
-      const keeper = new TransactionWaiter(had, this.#turns, nowMs);
-      keeper.firstMs = firstMs;
-      keeper.keepsUntilMs = (isInVain && had.keepsUntilMs) || nowMs + 2 * firstMs * needs.length;
-      this.#keeping.add(keeper);
-      return keeper;
-    });
   }
 
   #watch(waiter: TransactionWaiter, { reads, onlyReads }: Entering): void {
@@ -190,7 +171,7 @@ export class WaitingTransactions {
   #remove(waiter: TransactionWaiter, waitsAgain: boolean): void {
     for (const each of [waiter, ...(waiter.kept ?? [])]) {
       each.isGone = true;
-      this.#keeping.delete(each);
+      this.#kept.delete(each);
       this.#turns.remove(each);
     }
     if (waiter.share !== undefined) this.#shares.leave(waiter.share);
@@ -211,12 +192,7 @@ export class WaitingTransactions {
     this.#turns.tick();
     this.#reruns.tick(nowMs);
     this.#periodic.tick();
-    for (const keeper of this.#keeping) {
-      if ((keeper.keepsUntilMs ?? nowMs) > nowMs) continue;
-      keeper.isGone = true;
-      this.#keeping.delete(keeper);
-      this.#turns.remove(keeper);
-    }
+    this.#kept.tick(nowMs);
   }
 
   // Runs
@@ -323,7 +299,7 @@ export class WaitingTransactions {
     const { windows, needsTicks } = this.#turns;
     const { amounts } = this.#context;
     assert(amounts.size + windows.size === 0, 'a reservation must not outlast its waiter');
-    assert(this.#keeping.size === 0 && !needsTicks, 'a turn must not outlast its waiter');
+    assert(this.#kept.size === 0 && !needsTicks, 'a turn must not outlast its waiter');
   }
 }
 

@@ -2,7 +2,7 @@ import type { Cancel, Clock } from '../../../base/environment.ts';
 import type { PartitionId, RouterId, SpaceId, Term } from '../../../base/ids.ts';
 import type { Lineage } from '../../../core/cluster/lineage.ts';
 import type { FromLeader } from '../../../schema/gen/coordination.ts';
-import type { Partitions } from '../../network/partitions.ts';
+import type { Partitions } from '../../network/leader-access.ts';
 import type { MapPort } from '../../replicas/raft-groups/map-port.ts';
 
 /** Pause before partitions without an answer are asked again, in ms. */

@@ -31,7 +31,7 @@ import {
   partlyDone,
 } from '../../../schema/failure.ts';
 import type { FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
-import type { Partitions } from '../../network/partitions.ts';
+import type { Partitions } from '../../network/leader-access.ts';
 import type { Call } from './context/call.ts';
 import {
   type Answer,

@@ -4,7 +4,7 @@ import type { GroupId, NodeId, PartitionId } from '../../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../../base/limits.ts';
 import { TimeSlices } from '../../../base/time-slices.ts';
 import { reachableProblem } from '../../../core/cluster/nodes.ts';
-import { mapGroup } from '../../../core/cluster/placements.ts';
+import { mapGroup } from '../../../core/cluster/placement-table.ts';
 import { readNext } from '../../../core/partition/notify-listing.ts';
 import type { NodeHealth, ReadEvents, ReadStatus } from '../../../schema/gen/coordination.ts';
 import type { PartitionHost } from '../../replicas/partition-host.ts';

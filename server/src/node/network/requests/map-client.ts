@@ -1,7 +1,7 @@
 import type { Clock } from '../../../base/environment.ts';
 import type { LogIndex, NodeId } from '../../../base/ids.ts';
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
-import { mapGroup } from '../../../core/cluster/placements.ts';
+import { mapGroup } from '../../../core/cluster/placement-table.ts';
 import { spaceNameProblem, spaceSettingsProblem } from '../../../core/cluster/space-checks.ts';
 import type { MapOutcome, MapProblem } from '../../../schema/gen/coordination.ts';
 import type { MapCommand } from '../../../schema/gen/map.ts';

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
 import type { GroupId, NodeId, PartitionId, Term } from '../../../base/ids.ts';
-import { isMoving, mapGroup } from '../../../core/cluster/placements.ts';
+import { isMoving, mapGroup } from '../../../core/cluster/placement-table.ts';
 import type { LeaderMove } from '../../../core/cluster/plan-leaders.ts';
 import { descriptionOf, PlannedCluster } from '../../../core/cluster/test/testing-placement.ts';
 import type { MapCommand } from '../../../schema/gen/map.ts';

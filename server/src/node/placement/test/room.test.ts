@@ -1,7 +1,7 @@
 import test from 'ava';
 import { HandClock } from '../../../../test/router/bench.ts';
 import type { NodeId, PartitionId, Term } from '../../../base/ids.ts';
-import { mapGroup, votersOf } from '../../../core/cluster/placements.ts';
+import { mapGroup, votersOf } from '../../../core/cluster/placement-table.ts';
 import type { RoomReport } from '../../../core/cluster/room-for-replicas.ts';
 import { PlannedCluster } from '../../../core/cluster/test/testing-placement.ts';
 import type { MapOutcome } from '../../../schema/gen/coordination.ts';

@@ -1,6 +1,6 @@
 import type { GroupId } from '../../../base/ids.ts';
 import { tupleOverheadBytes } from '../../../base/limits.ts';
-import { mapGroup } from '../../../core/cluster/placements.ts';
+import { mapGroup } from '../../../core/cluster/placement-table.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import { isCaughtUp } from '../../../core/raft/caught-up.ts';
 import type { Configuration } from '../../../core/raft/configuration.ts';

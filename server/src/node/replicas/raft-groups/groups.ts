@@ -1,6 +1,6 @@
 import { assert, present } from '../../../base/assert.ts';
 import type { GroupId, PartitionId } from '../../../base/ids.ts';
-import { mapGroup } from '../../../core/cluster/placements.ts';
+import { mapGroup } from '../../../core/cluster/placement-table.ts';
 import type { InboxTotal } from './inbox.ts';
 import type { MapGroup } from './map-group.ts';
 import type { PartitionGroup } from './partition-group.ts';

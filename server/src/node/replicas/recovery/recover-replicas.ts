@@ -11,7 +11,7 @@ import type { GroupId, LogIndex, PartitionId } from '../../../base/ids.ts';
 import { type StateLimits, snapshotTailShare, turnSliceMs } from '../../../base/limits.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
-import { mapGroup } from '../../../core/cluster/placements.ts';
+import { mapGroup } from '../../../core/cluster/placement-table.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { SnapshotLoader } from '../../../core/partition/snapshot/snapshot-load.ts';
 import { stateHashOf } from '../../../core/partition/snapshot/state-hash.ts';

@@ -1,6 +1,6 @@
 /** Checks the options of a host on their own and against the existing data. */
 import { blockCount } from '@tuplet/proto';
-import { mapGroup } from '../../../core/cluster/placements.ts';
+import { mapGroup } from '../../../core/cluster/placement-table.ts';
 import { isAlone, membersOf } from '../../../core/raft/configuration.ts';
 import { StartError } from '../../system/start-error.ts';
 import type { HostOptions } from '../context/host-options.ts';

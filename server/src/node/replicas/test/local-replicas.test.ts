@@ -9,7 +9,7 @@ import { HostCluster } from '../../../../sim/host-cluster.ts';
 import { present } from '../../../base/assert.ts';
 import { DiskError } from '../../../base/environment.ts';
 import type { LogIndex, PartitionId, Slot, Term, TimestampMs } from '../../../base/ids.ts';
-import { childReplica } from '../../../core/cluster/placements.ts';
+import { childReplica } from '../../../core/cluster/placement-table.ts';
 import type { Merge } from '../../../schema/gen/map.ts';
 import type { PartitionHost } from '../partition-host.ts';
 

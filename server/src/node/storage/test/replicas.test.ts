@@ -4,9 +4,9 @@ import type { GroupId, LogIndex } from '../../../base/ids.ts';
 import { Entry, EntryKind, type HardState } from '../../../core/raft/message.ts';
 import { LogDamaged } from '../damage.ts';
 import type { LogWrite, ReplicaRecord, SnapshotMark } from '../entry.ts';
-import type { WriteAheadLog } from '../log.ts';
 import { snapshotName } from '../snapshots.ts';
 import type { Storage } from '../storage.ts';
+import type { WriteAheadLog } from '../write-ahead-log.ts';
 
 const group = 1 as GroupId;
 

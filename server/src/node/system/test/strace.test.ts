@@ -18,7 +18,7 @@ function appending(root: string): string {
     const { HostDisk } = await import(${module('../disk.js')});
     const { hostClock } = await import(${module('../clock.js')});
     const { hostRandom } = await import(${module('../random.js')});
-    const { WriteAheadLog } = await import(${module('../../storage/log.js')});
+    const { WriteAheadLog } = await import(${module('../../storage/write-ahead-log.js')});
     const { log } = await WriteAheadLog.open(await HostDisk.open(${JSON.stringify(root)}), hostClock, {
       random: hostRandom, segmentBytes: 256 * 1024, bases: new Map(),
       onFatal: (error) => { throw error; },

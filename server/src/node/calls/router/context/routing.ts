@@ -41,7 +41,7 @@ import {
 import { templates } from '../../../../schema/fields.ts';
 import type { ClaimKey, NewTuple, ReadId } from '../../../../schema/gen/log.ts';
 import type { Cut, SpaceRecord } from '../../../../schema/gen/map.ts';
-import type { MapView } from '../../../network/partitions.ts';
+import type { MapView } from '../../../network/leader-access.ts';
 import { scheduleProblem } from '../../schedules/schedule.ts';
 import type { RequestedTuple, SpaceRef } from './request.ts';
 

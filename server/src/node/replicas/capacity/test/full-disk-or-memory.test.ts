@@ -3,7 +3,7 @@ import test from 'ava';
 import { HostCluster } from '../../../../../sim/host-cluster.ts';
 import type { ClusterNode } from '../../../../../sim/partition/cluster-node.ts';
 import type { GroupId, PartitionId } from '../../../../base/ids.ts';
-import { mapGroup } from '../../../../core/cluster/placements.ts';
+import { mapGroup } from '../../../../core/cluster/placement-table.ts';
 import type { PartitionState } from '../../../../core/partition/partition-state.ts';
 import { configurationOf } from '../../../../core/raft/configuration.ts';
 import {

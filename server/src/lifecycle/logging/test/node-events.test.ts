@@ -1,7 +1,7 @@
 import test from 'ava';
 import { pino } from 'pino';
-import type { NodeId, PartitionId } from '../../base/ids.ts';
-import { NodeLog } from '../log-node-events.ts';
+import type { NodeId, PartitionId } from '../../../base/ids.ts';
+import { NodeLog } from '../node-events.ts';
 
 const peer = 2 as NodeId;
 

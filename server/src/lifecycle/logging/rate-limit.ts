@@ -1,4 +1,4 @@
-import type { Clock } from '../base/environment.ts';
+import type { Clock } from '../../base/environment.ts';
 
 /** Log lines that could flood the log are repeated about once in this time, in ms. */
 const logRepeatMs = 60_000;

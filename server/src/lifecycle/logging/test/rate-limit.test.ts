@@ -1,5 +1,5 @@
 import test from 'ava';
-import { LogRateLimit } from '../log-rate-limit.ts';
+import { LogRateLimit } from '../rate-limit.ts';
 
 /** A limited log with its lines and its clock. */
 function bench() {

@@ -1,8 +1,8 @@
 import test from 'ava';
 import { pino } from 'pino';
-import type { GroupId, NodeId, SpaceId } from '../../base/ids.ts';
-import { ClusterChangeLog } from '../log-cluster-changes.ts';
-import { NodeLog } from '../log-node-events.ts';
+import type { GroupId, NodeId, SpaceId } from '../../../base/ids.ts';
+import { ClusterChangeLog } from '../cluster-changes.ts';
+import { NodeLog } from '../node-events.ts';
 
 /** Node 1 of three nodes with replicas of all groups. The test moves its clock. */
 class Bench {

@@ -5,7 +5,7 @@ import type { GroupId, LogIndex } from '../../../base/ids.ts';
 import type { Entry } from '../../../core/raft/message.ts';
 import { checksum } from '../../system/checksum.ts';
 import { LogDamaged } from '../damage.ts';
-import type { WriteAheadLog } from '../log.ts';
+import type { WriteAheadLog } from '../write-ahead-log.ts';
 
 test('appended entries are recovered per group, in order', async (t) => {
   const world = new DiskWorld();

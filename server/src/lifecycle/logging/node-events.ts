@@ -2,15 +2,15 @@
 
 import { groupsText } from '@tuplet/proto';
 import type { Logger } from 'pino';
-import type { Clock } from '../base/environment.ts';
-import type { GroupId, NodeId } from '../base/ids.ts';
-import { Role } from '../core/raft/state.ts';
-import type { GatewayOptions } from '../edge/gateway/gateway.ts';
-import type { Alarm, AlarmKind } from '../edge/monitoring/alarms.ts';
-import type { Rejection } from '../node/network/connections/handshake.ts';
-import type { HostEvent } from '../node/replicas/context/host-event.ts';
-import type { RestoredMap } from '../schema/gen/map.ts';
-import { LogRateLimit } from './log-rate-limit.ts';
+import type { Clock } from '../../base/environment.ts';
+import type { GroupId, NodeId } from '../../base/ids.ts';
+import { Role } from '../../core/raft/state.ts';
+import type { GatewayOptions } from '../../edge/gateway/gateway.ts';
+import type { Alarm, AlarmKind } from '../../edge/monitoring/alarms.ts';
+import type { Rejection } from '../../node/network/connections/handshake.ts';
+import type { HostEvent } from '../../node/replicas/context/host-event.ts';
+import type { RestoredMap } from '../../schema/gen/map.ts';
+import { LogRateLimit } from './rate-limit.ts';
 
 /** Extra fields of a log line about a connection. */
 interface LinkDetails {

@@ -1,14 +1,14 @@
 import { groupsText } from '@tuplet/proto';
-import { clockOffsetMs } from '../base/clock-offset.ts';
-import type { Cancel, Clock } from '../base/environment.ts';
-import { every } from '../base/every.ts';
-import type { GroupId, NodeId, SpaceId } from '../base/ids.ts';
-import { raftTickMs } from '../base/limits.ts';
-import type { ClusterMap } from '../core/cluster/cluster-map.ts';
-import { cutText } from '../core/cluster/cut-text.ts';
-import type { Replica } from '../node/replicas/raft-groups/replica.ts';
-import type { NodeState, Split } from '../schema/gen/map.ts';
-import { type NodeLog, secondsText, spacesText } from './log-node-events.ts';
+import { clockOffsetMs } from '../../base/clock-offset.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
+import { every } from '../../base/every.ts';
+import type { GroupId, NodeId, SpaceId } from '../../base/ids.ts';
+import { raftTickMs } from '../../base/limits.ts';
+import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
+import { cutText } from '../../core/cluster/cut-text.ts';
+import type { Replica } from '../../node/replicas/raft-groups/replica.ts';
+import type { NodeState, Split } from '../../schema/gen/map.ts';
+import { type NodeLog, secondsText, spacesText } from './node-events.ts';
 
 /** How long the alarm for a changed system clock lasts, in ms. */
 const clockAlarmMs = 10 * 60_000;
