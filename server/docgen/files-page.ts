@@ -95,7 +95,7 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition-leader/search': 'Finds the tuples that match a template.',
   'server/src/core/partition-leader/splits':
     'Measures the work of a partition, and decides where it splits.',
-  'server/src/core/partition-leader/search/queues':
+  'server/src/core/partition-leader/search/job-queues':
     'Chooses the next job by order, limits, priority and fairness.',
   'server/src/core/raft': 'Consensus of one group: elections, replication and changes of members.',
   'server/src/node/storage': 'The write-ahead log and the snapshots on disk.',
@@ -120,7 +120,8 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/edge/admin': 'Calls for administrators.',
   'server/src/edge/monitoring': 'Alarms, metrics, and the HTTP port for operators.',
   'server/src/lifecycle':
-    'Starts one server process: bootstraps or joins a cluster, connects its parts, and writes its log lines.',
+    'Starts one server process: bootstraps or joins a cluster, and connects its parts.',
+  'server/src/lifecycle/logging': 'The log lines of a server.',
   'server/src/schema': 'The messages between nodes and on disk.',
   'server/src/base': 'Limits, ids, assertions, and the interfaces to clock, randomness and disk.',
   'server/src/embedded': '`open`: runs a node in a thread of the program.',

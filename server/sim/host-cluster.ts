@@ -6,8 +6,7 @@
 import { assert, type BugListener, present } from '../src/base/assert.ts';
 import type { CallId, GroupId, PartitionId, RouterId } from '../src/base/ids.ts';
 import { stateHashOf } from '../src/core/partition/snapshot/state-hash.ts';
-import type { ChangeStep } from '../src/core/raft/configuration-change.ts';
-import { Transition } from '../src/core/raft/configuration-change.ts';
+import { type ChangeStep, Transition } from '../src/core/raft/configuration-change.ts';
 import { noBytes } from '../src/core/raft/message.ts';
 import type { Restore } from '../src/node/replicas/context/host-options.ts';
 import type { Peers } from '../src/node/replicas/context/peers.ts';

@@ -3,8 +3,7 @@
  * clock that jumps. Everything else is the real server.
  */
 import { Command } from 'commander';
-import type { Clock, Disk, DiskFile } from '../src/base/environment.ts';
-import { DiskError } from '../src/base/environment.ts';
+import { type Clock, type Disk, DiskError, type DiskFile } from '../src/base/environment.ts';
 import { addServe } from '../src/cli/commands/serve-command.ts';
 import { hostClock } from '../src/node/system/clock.ts';
 import { HostDisk } from '../src/node/system/disk.ts';

@@ -42,8 +42,8 @@ import { pause } from '../grpc/pause.ts';
 import { metaOf, tupleOf, tuplesByKey } from '../tuples/answers.ts';
 import { namingOf } from '../tuples/named-fields.ts';
 import { fromStored, type Value } from '../tuples/value.ts';
-import type { ClaimKey } from './changes.ts';
 import {
+  type ClaimKey,
   toCancel,
   toComplete,
   toDelete,

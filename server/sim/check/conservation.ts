@@ -4,8 +4,15 @@
  * of clients, not the observer.
  */
 import { heldUntil } from './claim-ends.ts';
-import type { Checker, FoundJson, History, Operation, Violation } from './history.ts';
-import { claimedBy, receivedBy } from './history.ts';
+import {
+  type Checker,
+  claimedBy,
+  type FoundJson,
+  type History,
+  type Operation,
+  receivedBy,
+  type Violation,
+} from './history.ts';
 import { receivedAt, sessionEndOf } from './session-ends.ts';
 import { type TupleJson, uniqueOf } from './values.ts';
 

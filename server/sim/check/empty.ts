@@ -5,8 +5,15 @@
  */
 import type { TupleState } from '../../src/schema/gen/results.ts';
 import { heldKeyOf, isTake, mayBeHeldBack, maySkip } from './held-back.ts';
-import type { Checker, EventKindJson, History, Operation, Violation } from './history.ts';
-import { homeOf, waiting } from './history.ts';
+import {
+  type Checker,
+  type EventKindJson,
+  type History,
+  homeOf,
+  type Operation,
+  type Violation,
+  waiting,
+} from './history.ts';
 import { type Interval, instantsOf, type Line, timelineOf } from './timeline.ts';
 import { matches, type TemplateJson } from './values.ts';
 

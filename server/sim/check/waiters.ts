@@ -3,8 +3,15 @@
  */
 import { disturbed, hasCalm } from './calm.ts';
 import { heldKeyOf, isTake, mayBeHeldBack, maySkip, peersOf } from './held-back.ts';
-import type { Checker, History, Operation, Violation } from './history.ts';
-import { claimedBy, receivedBy, waiting } from './history.ts';
+import {
+  type Checker,
+  claimedBy,
+  type History,
+  type Operation,
+  receivedBy,
+  type Violation,
+  waiting,
+} from './history.ts';
 import { type Interval, type Line, timelineOf } from './timeline.ts';
 import { matches, type PatternJson } from './values.ts';
 

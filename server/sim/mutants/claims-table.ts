@@ -5,8 +5,8 @@ const settle = 'server/dist/src/core/partition/settle.js';
 const life = 'server/dist/src/core/partition/jobs/job-life.js';
 const job = 'server/dist/src/core/partition/jobs/job.js';
 const outbox = 'server/dist/src/core/partition/tuples/outbox.js';
-const queue = 'server/dist/src/core/partition-leader/search/queues/queue.js';
-const queuesOfLeader = 'server/dist/src/core/partition-leader/search/queues/queues.js';
+const queue = 'server/dist/src/core/partition-leader/search/job-queues/queue.js';
+const queuesOfLeader = 'server/dist/src/core/partition-leader/search/job-queues/queues.js';
 const keyed = 'server/dist/src/core/partition/grid/key-checks.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const items = 'server/dist/src/core/partition/snapshot/snapshot-items.js';
@@ -77,7 +77,7 @@ const ends: readonly Mutant[] = [
 const failures: readonly Mutant[] = [
   one(
     'a tuple is dead one failure too early',
-    life,
+    'server/dist/src/core/partition/jobs/failure-limits.js',
     'failures - crashes) >= max',
     'failures - crashes) >= max - 1',
   ),
@@ -143,7 +143,7 @@ const definitions: readonly Mutant[] = [
   ),
   one(
     'a take ignores that its tag is shared fairly',
-    'server/dist/src/core/partition-leader/search/queues/queue-index.js',
+    'server/dist/src/core/partition-leader/search/job-queues/queue-index.js',
     'definition.isFair ? byShare : byAge',
     'byAge',
   ),
@@ -161,7 +161,7 @@ const definitions: readonly Mutant[] = [
   ),
   one(
     'a new definition forgets the recent takes of a rate',
-    'server/dist/src/core/partition/grid/definitions.js',
+    'server/dist/src/core/partition/grid/definition-table.js',
     'this.#takesAfter(before, definition)',
     'new RecentTakes()',
   ),

@@ -184,7 +184,7 @@ export const partitionMutants: readonly Mutant[] = [
   {
     ...one(
       'a read of many omits partitions that did not answer',
-      'server/dist/src/node/calls/router/reads/read-calls.js',
+      'server/dist/src/node/calls/router/reads/read-call.js',
       'endWait() {',
       'end(answer) {\n        super.end("reason" in answer && this.#found.length > 0 ? this.#answer() : answer);\n    }\n    endWait() {',
     ),

@@ -145,7 +145,7 @@ export const splitMutants: readonly Mutant[] = [
   // Y9
   one(
     'the end of a session does not reach the partitions that have inherited it',
-    `${leader}/sessions/sessions.js`,
+    `${leader}/sessions/session-home.js`,
     'ending.left = new Set(partitions);',
     'void 0;',
   ),

@@ -51,7 +51,7 @@ const partitionState = 'server/dist/src/core/partition/partition-state.js';
 const offered = 'server/dist/src/node/calls/router/takes/offered-take.js';
 const takes = 'server/dist/src/core/partition-leader/tuples/takes.js';
 const leader = 'server/dist/src/core/partition-leader/leader.js';
-const home = 'server/dist/src/core/partition-leader/sessions/sessions.js';
+const home = 'server/dist/src/core/partition-leader/sessions/session-home.js';
 const reads = 'server/dist/src/core/partition-leader/tuples/reads.js';
 const search = 'server/dist/src/core/partition-leader/search/search.js';
 const housekeeping = 'server/dist/src/core/partition-leader/housekeeping.js';
@@ -469,7 +469,7 @@ const storageMutants: readonly Mutant[] = [
     'if (watermark.sequence === 0)',
     'if (watermark.sequence === 0 || this.#sequence === 0)',
   ]),
-  ofStorage('the tombstone of a replica is not written', 'recorder.js', [
+  ofStorage('the tombstone of a replica is not written', 'frame-recorder.js', [
     'putReplica(frame, record);',
     "if (record.state === 'living')\n            putReplica(frame, record);",
   ]),
@@ -497,7 +497,7 @@ const storageMutants: readonly Mutant[] = [
     'this.save({ group, entries })',
     'this.save({ group, entries, hardState: this.#contents.of(group).hardState })',
   ]),
-  ofStorage('the first part of a large write has the whole commit index', 'recorder.js', [
+  ofStorage('the first part of a large write has the whole commit index', 'frame-recorder.js', [
     'const commit = Math.min(hardState.commit, first.at(-1)?.index ?? 0);',
     'const { commit } = hardState;',
   ]),

@@ -2,8 +2,7 @@
  * Rules of conduct between replicas, beyond safety: a term begins only with a majority's consent, a
  * leader that transfers its leadership or has left accepts no entries.
  */
-import type { Configuration } from '../../src/core/raft/configuration.ts';
-import { isVoter } from '../../src/core/raft/configuration.ts';
+import { type Configuration, isVoter } from '../../src/core/raft/configuration.ts';
 import { type Entry, EntryKind, type Message, MessageKind } from '../../src/core/raft/message.ts';
 import type { RaftOptions } from '../../src/core/raft/options.ts';
 import { Role } from '../../src/core/raft/state.ts';

@@ -2,8 +2,11 @@
 
 import { decodeTuple, encodeTemplate, eventTag, limits, type Value } from '@tuplet/proto';
 import type { PartitionId } from '../../src/base/ids.ts';
-import type { LoggedEventKind, SpaceEvent } from '../../src/core/partition/events/event-codec.ts';
-import { loggedEventKinds } from '../../src/core/partition/events/event-codec.ts';
+import {
+  type LoggedEventKind,
+  loggedEventKinds,
+  type SpaceEvent,
+} from '../../src/core/partition/events/event-codec.ts';
 import type { Answer, Request } from '../../src/node/calls/router/context/request.ts';
 import type { Prng } from '../../test/prng.ts';
 import { type Books, fieldsOf } from './books.ts';

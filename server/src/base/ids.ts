@@ -3,8 +3,7 @@
  * integers. Ids of tuples and sessions contain their partition and are never reused.
  */
 
-import type { Brand } from '@tuplet/proto';
-import { idBase, partitionOfId, partitionOfRevision } from '@tuplet/proto';
+import { type Brand, idBase, partitionOfId, partitionOfRevision } from '@tuplet/proto';
 import { assert } from './assert.ts';
 import type { Random } from './environment.ts';
 

@@ -17,11 +17,6 @@ export const tagsMax = 64;
  * stays in memory, because a replica cannot read files while it loads a snapshot.
  */
 export const tagBytesMax = 131;
-/**
- * Maximum size of the definitions of a space in one partition, in bytes: about 250 usual ones. Replicas must
- * agree on it.
- */
-export const definitionsBytesMax = 262_144;
 /** Only this many bytes of a value's key encoding decide its order, so that cursors stay short. */
 export const sortKeyBytesMax = 256;
 /**
@@ -30,11 +25,6 @@ export const sortKeyBytesMax = 256;
  * apply to new spaces.
  */
 export const spacesMax = 4_096;
-/**
- * How often a node checks for expired and deleted credentials of clients, and for a new admin token
- * file, in ms.
- */
-export const accessPollMs = 1_000;
 
 /**
  * Maximum time that a turn spends on reading inboxes, in ms. The same limit applies separately to
@@ -63,11 +53,6 @@ export const replicasMax = 7;
 /** Default number of replicas of a partition. A new cluster with fewer nodes has fewer replicas. */
 export const replicasDefault = 3;
 /**
- * A replica counts as caught up if it lacks at most this many committed entries. A busy group
- * writes as many in a second.
- */
-export const caughtUpEntriesMax = 2_000;
-/**
  * Default of `--heartbeat`, the length of a Raft tick, in ms. An election starts after 10 to 20
  * ticks without a leader (Ongaro 2014 §9).
  */
@@ -80,21 +65,12 @@ export const raftTickMs = 100;
 export const heartbeatMsMax = 500;
 /** How often a node measures free disk space and the round trip to each other node, in ms. */
 export const peerPollMs = 5_000;
-/**
- * After a large snapshot, the next one is written when the entries are this many times its size.
- */
-export const snapshotTailShare = 2;
 
 /** Maximum group number. 0 is the cluster map, 1 to 256 are partitions. */
 export const groupMax = 256;
 /** Splits end at this number of partitions, because the revisions of another child would need 53 bits. */
 export const splitPartitionsMax = 255;
 
-/**
- * Size of a log segment in bytes. Large enough that a new one is rarely needed, small enough that
- * two spare segments do not matter.
- */
-export const logSegmentBytes: number = 64 * mebibyte;
 /**
  * Maximum size of the log entry of a call, in bytes: a request of 3.5 MiB (semantics 1.20) and what the
  * entry adds to it.
@@ -113,13 +89,6 @@ export const logPayloadBytesMax: number = callEntryBytesMax + 256 * kibibyte;
 export const frameBytesMax: number = 8 * mebibyte;
 
 assert(frameBytesMax > logPayloadBytesMax, 'an entry must fit into a frame');
-assert(logSegmentBytes >= 2 * frameBytesMax, 'a frame must fit into a segment');
-
-/**
- * The minimum number of ids and revisions that a restore skips in each partition. An older backup skips more
- * (`idsToSkip`). The ids last for thousands of successive restores, or for 8 if each backup is a year old.
- */
-export const restoredIdsSkipped: number = 2 ** 32;
 
 /**
  * Limits of a partition's state and of the work that its leader accepts (semantics §3, §4 and §8).
@@ -241,8 +210,6 @@ assert(
  * so resending such calls can need more. They then wait until there is room (`LeaderChanges`).
  */
 export const openBytesMax: number = 128 * mebibyte;
-/** In a full space or node, even the deepest job can use fewer than so many reserves (semantics 10.4). */
-export const reservesMax = 3;
 /** The depth of a job is stored in a byte. */
 export const depthMax = 255;
 /** Approximate memory of a tuple without its content, in bytes. */
@@ -292,12 +259,6 @@ export const keepalive = {
 
 assert(manyMax <= limits.batchTuplesMax, 'a call must need only one entry per partition');
 
-/**
- * Large tuples can use this much of a node's memory, in bytes, or a sixteenth of its limit if that is
- * less. Above this, the oldest move to files. So jobs that are taken soon never reach a file.
- */
-export const largeMemoryBytesMax: number = 64 * mebibyte;
-
 /** Maximum number of named readers in a space. Each event of the space is compared with all of them. */
 export const readersMax = 64;
 
@@ -306,21 +267,8 @@ export const listedQueuesMax = 100;
 export const listedWaitersMax = 10;
 /** A listing leaves out larger templates and tuples, in bytes. V8 would not hash them either. */
 export const listedBytesMax = 4_096;
-/** The waiters of a listing have at most about this many bytes of templates, besides the first one of each queue. */
-export const listingBytesMax = 262_144;
 /** Maximum size of a named reader's template, in bytes. Every partition stores it. */
 export const readerTemplateBytesMax: number = 4 * kibibyte;
-/**
- * How many bytes of events a partition keeps for named readers while their space or node is full,
- * unless the space has another limit. Enough for about 80,000 small events.
- */
-export const readerBytesDefault: number = 32 * mebibyte;
-
-/**
- * The budget of a space is its quota of bytes, but at least this many bytes. Idle clients leave their last
- * results behind, and those of several must fit even if the tuples are large.
- */
-export const budgetBytesMin: number = 16 * mebibyte;
 
 /**
  * A new leader counts at most this much time since the last timestamp as an outage, in ms: a long
@@ -328,8 +276,6 @@ export const budgetBytesMin: number = 16 * mebibyte;
  * server can be off for longer, so it counts more unless told otherwise.
  */
 export const outageMsMax: number = 4 * 24 * 3_600_000;
-/** An idle partition logs its clock this often, so that it does not look like an outage, in ms. */
-export const idleTimestampMs = 3_600_000;
 
 /** Maximum size of the text that names the client of a claim, in bytes. */
 export const workerBytesMax = 256;

@@ -10,13 +10,7 @@ import { type Cancel, type Clock, type Disk, DiskError, type Random } from '../b
 import { every } from '../base/every.ts';
 import { exitCodes } from '../base/exit-codes.ts';
 import { routerIds } from '../base/ids.ts';
-import {
-  connectionsMax,
-  largeMemoryBytesMax,
-  limits,
-  logSegmentBytes,
-  raftTickMs,
-} from '../base/limits.ts';
+import { connectionsMax, limits, raftTickMs } from '../base/limits.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
 import type { PartitionState } from '../core/partition/partition-state.ts';
 import type { Diagnostics } from '../edge/admin/admin-streams.ts';
@@ -30,7 +24,8 @@ import { DroppedSpaces } from '../node/calls/router/dropped-spaces.ts';
 import { Router } from '../node/calls/router/router.ts';
 import { Schedules } from '../node/calls/schedule-runner.ts';
 import type { PeerTransport } from '../node/network/peer-transport.ts';
-import { type CertificatePaths, certificatesFrom } from '../node/network/tls/certificate-files.ts';
+import { certificatesFrom } from '../node/network/tls/certificate-files.ts';
+import type { CertificatePaths } from '../node/network/tls/parse-certificates.ts';
 import {
   type PeerCredentials,
   socketFolderOf,
@@ -39,12 +34,11 @@ import {
 import { TagArranger } from '../node/placement/tag-arranger.ts';
 import type { HostOptions, Restore } from '../node/replicas/context/host-options.ts';
 import { PartitionHost } from '../node/replicas/partition-host.ts';
-import { snapshotTailsMemoryBytes } from '../node/replicas/snapshots/snapshotter.ts';
+import { logSegmentBytes } from '../node/storage/write-ahead-log.ts';
 import { checkAddresses } from '../node/system/check-addresses.ts';
 import { checkFolder } from '../node/system/check-folder.ts';
 import { hostClock } from '../node/system/clock.ts';
 import { HostDisk } from '../node/system/disk.ts';
-import { diskBytesOf, smallDiskWarning } from '../node/system/disk-size.ts';
 import { MemoryLimit, memoryBytesDefault, memoryTaken } from '../node/system/memory-limit.ts';
 import { connectionsAllowed } from '../node/system/open-files.ts';
 import { hostRandom } from '../node/system/random.ts';
@@ -62,11 +56,13 @@ import {
   tokenChecksOf,
 } from './client-security.ts';
 import { ClockWatch } from './clock-watch.ts';
+import { diskBytesOf, smallDiskWarning } from './disk-size-warning.ts';
 import { endEarlierPrograms, watchPrograms } from './ended-programs.ts';
 import { checkFolderFormat } from './folder-format.ts';
 import { ClusterChangeLog } from './logging/cluster-changes.ts';
 import { NodeLog } from './logging/node-events.ts';
 import { Membership, type PeerPort } from './membership.ts';
+import { memoryBudgets } from './memory-budgets.ts';
 import {
   aloneStart,
   type BootstrapWay,
@@ -528,20 +524,6 @@ function openerOf(
 /** An equal share of the memory limit for each of a server's processes, in bytes. */
 function processBytes({ memoryBytesMax = memoryBytesDefault(), cluster }: NodeOptions): number {
   return memoryBytesMax / (1 + (cluster?.siblings?.length ?? 0));
-}
-
-/** The memory that each of a server's processes can use for data that it could also keep on disk. */
-export function memoryBudgets(
-  options: Pick<NodeOptions, 'memoryBytesMax' | 'largeMemoryBytes'>,
-  processes: number,
-): { readonly largeMemoryBytes: number; readonly snapshotTailsMemoryBytes: number } {
-  const { memoryBytesMax = memoryBytesDefault() } = options;
-  const { largeMemoryBytes = Math.min(largeMemoryBytesMax, memoryBytesMax / 16) } = options;
-  return {
-    largeMemoryBytes: largeMemoryBytes / processes,
-    // With large tuples in files, entries can be much larger than the state. A start needs them twice.
-    snapshotTailsMemoryBytes: Math.min(snapshotTailsMemoryBytes, memoryBytesMax / 6 / processes),
-  };
 }
 
 /** The parts that a node has before it opens its data. */

@@ -3,8 +3,7 @@ import { t as m, metaOf, TupletError } from '@tuplet/client';
 import { errorRow, GrpcCode, readStatus } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
-import type { BareClient, CallFailure } from '../gateway/client.ts';
-import { methods } from '../gateway/client.ts';
+import { type BareClient, type CallFailure, methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import { BareSession, commitOf, ifExists, jobs, startHouse } from './house.ts';
 

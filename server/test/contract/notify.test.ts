@@ -3,8 +3,7 @@ import { t as m, metaOf, TupletError } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import { EventKind } from '@tuplet/proto/contract';
 import test from 'ava';
-import type { NotifyClient } from '../gateway/client.ts';
-import { methods } from '../gateway/client.ts';
+import { methods, type NotifyClient } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import { BareSession, fromNow, ifExists, jobs, startHouse } from './house.ts';
 

@@ -8,8 +8,7 @@ import { encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { idIn, type PartitionId } from '../../src/base/ids.ts';
 import { completion } from '../contract/house.ts';
-import type { BareClient } from '../gateway/client.ts';
-import { methods } from '../gateway/client.ts';
+import { type BareClient, methods } from '../gateway/client.ts';
 import type { Prng } from '../prng.ts';
 import { any, template, tuple } from '../router/bench.ts';
 

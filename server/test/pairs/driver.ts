@@ -13,18 +13,21 @@ import {
 } from '@tuplet/client';
 import { accounts, HeldWorker, type JobTuple, pay } from './held-worker.ts';
 import { type Claim, cannotBeUndone, isCancellable, isLeaving, type Job, Model } from './model.ts';
-import type {
-  Operation,
-  Options,
-  Outcome,
-  Program,
-  Scope,
-  Settings,
-  Transacting,
-  Version,
-  WorkerSettings,
+import {
+  type Operation,
+  type Options,
+  type Outcome,
+  type Program,
+  type Scope,
+  type Settings,
+  type Transacting,
+  takesMax,
+  tickMs,
+  times,
+  type Version,
+  type WorkerSettings,
+  weights,
 } from './programs.ts';
-import { takesMax, tickMs, times, weights } from './programs.ts';
 import { backedUp, RestartingServer } from './restarting-server.ts';
 
 /** Each split adds a partition, which makes a program slower. */

@@ -3,16 +3,20 @@
  * the server. Where the semantics leave a choice, the caller says what the server has chosen.
  */
 import assert from 'node:assert';
-import type {
-  Options,
-  Outcome,
-  Scope,
-  Settings,
-  Version,
-  Wait,
-  WorkerSettings,
+import {
+  failuresMax,
+  type Options,
+  type Outcome,
+  type Scope,
+  type Settings,
+  takesMax,
+  tickMs,
+  times,
+  type Version,
+  type Wait,
+  type WorkerSettings,
+  weights,
 } from './programs.ts';
-import { failuresMax, takesMax, tickMs, times, weights } from './programs.ts';
 
 export interface Job extends Version {
   /** The position of its first write in the program. */

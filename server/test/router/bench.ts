@@ -4,15 +4,15 @@ import { encodeTemplate, encodeTuple, type MatcherSpec, type Value } from '@tupl
 import { CallMemory } from '../../src/base/call-memory.ts';
 import { DeadlineHeap } from '../../src/base/deadline-heap.ts';
 import type { Cancel, Clock } from '../../src/base/environment.ts';
-import type {
-  LogIndex,
-  PartitionId,
-  SpaceId,
-  Term,
-  TimestampMs,
-  TupleId,
+import {
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type SpaceId,
+  type Term,
+  type TimestampMs,
+  type TupleId,
 } from '../../src/base/ids.ts';
-import { idIn } from '../../src/base/ids.ts';
 import { Lineage } from '../../src/core/cluster/lineage.ts';
 import type { Answer } from '../../src/node/calls/router/context/request.ts';
 import { Router, type RouterLimits } from '../../src/node/calls/router/router.ts';

@@ -2,8 +2,9 @@
 
 import { BackupError } from '../../base/backup-error.ts';
 import type { TimestampMs } from '../../base/ids.ts';
-import { logPayloadBytesMax, nodesMax, restoredIdsSkipped } from '../../base/limits.ts';
+import { logPayloadBytesMax, nodesMax } from '../../base/limits.ts';
 import { encodeMessage } from '../../base/wire-fields.ts';
+import { restoredIdsSkipped } from '../../core/partition/snapshot/restored-state.ts';
 import { type ClusterMapState, type RestoredMap, writeMapEntry } from '../../schema/gen/map.ts';
 
 /**

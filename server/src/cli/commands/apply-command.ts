@@ -57,7 +57,7 @@ export function addApply(program: Command): void {
       const { file: files = [], dryRun = false, show = false, timeout = 0 } = options;
       if (files.length === 0 && !show) command.error('error: add a file, such as -f cluster.yaml');
       // Loaded here, so that the other commands start faster.
-      const { apply, showCluster } = await import('../apply/apply.ts');
+      const { apply, showCluster } = await import('../apply/print-and-apply-changes.ts');
       const { readFiles } = await import('../apply/cluster-file.ts');
       let items: readonly Item[];
       try {

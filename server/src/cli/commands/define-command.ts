@@ -10,8 +10,8 @@ import {
   run,
   type Session,
 } from '../connection/client-command.ts';
-import type { Definition } from '../language/definitions.ts';
 import {
+  type Definition,
   definitionJson,
   definitionsWith,
   definitionText,

@@ -5,8 +5,7 @@
 import { type Client, TupletError } from '@tuplet/client';
 import { problemsOf, warningsOf } from '../cluster-status/cluster-health.ts';
 import { headOf, hintsOf } from '../cluster-status/cluster-status.ts';
-import type { ClusterSample } from '../cluster-status/rates.ts';
-import { ratedLoads } from '../cluster-status/rates.ts';
+import { type ClusterSample, ratedLoads } from '../cluster-status/rates.ts';
 import { slownesses, slowProblems } from '../cluster-status/slow-nodes.ts';
 import { poll } from '../jobs/cluster-sample.ts';
 import { type IdleWorker, idleWorkers, kindsOf, termsOf } from '../jobs/kinds.ts';

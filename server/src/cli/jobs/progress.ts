@@ -1,7 +1,6 @@
 /** Says how far a job has come, and why it must not continue. */
 import type { Ending, Job, Value, Writable } from '@tuplet/client';
-import type { Step } from '@tuplet/client/internal';
-import { restoredResult } from '@tuplet/client/internal';
+import { restoredResult, type Step } from '@tuplet/client/internal';
 import { formatTuple, formatValue } from '../language/format.ts';
 
 /** Not a step of the handler: the server stores in it the tuple that a debounced put has replaced. */

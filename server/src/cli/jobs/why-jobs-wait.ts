@@ -11,8 +11,12 @@ import {
   type Writable,
 } from '@tuplet/client';
 import { allMatchers, mostSimilar, partitionOfId } from '@tuplet/proto';
-import type { Definition } from '../language/definitions.ts';
-import { definitionsWith, definitionText, holdsBack } from '../language/definitions.ts';
+import {
+  type Definition,
+  definitionsWith,
+  definitionText,
+  holdsBack,
+} from '../language/definitions.ts';
 import { formatValue } from '../language/format.ts';
 import { formatMatcher } from '../language/format-template.ts';
 import { shortened, type Tuple } from '../language/output.ts';

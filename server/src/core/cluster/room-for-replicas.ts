@@ -6,6 +6,9 @@ import type { ClusterMap } from './cluster-map.ts';
 import { shareMachine } from './machines.ts';
 import { mapGroup, stayingOf, votersOf } from './placement-table.ts';
 
+/** Moves leave this share of a node's memory free, so that they do not raise its alarm. */
+export const memoryReserveShare = 0.15;
+
 /** What a node uses, and which replicas this includes. */
 export interface RoomReport {
   readonly health: Pick<NodeHealth, 'memory' | 'disk' | 'sharesCapacity'>;

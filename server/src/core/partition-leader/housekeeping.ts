@@ -1,8 +1,10 @@
 import type { TupleId } from '../../base/ids.ts';
-import { idleTimestampMs } from '../../base/limits.ts';
 import { jobsWork } from '../partition/jobs/job-work.ts';
 import { batches } from '../partition/store/batches.ts';
 import type { LeaderBasics } from './context/leader-basics.ts';
+
+/** An idle partition logs its clock this often, so that it does not look like an outage, in ms. */
+const idleTimestampMs = 3_600_000;
 
 /** Proposes the log entries that no call asks for, at most one of each kind at a time. */
 export class Housekeeping {

@@ -31,7 +31,7 @@ import type {
 import type { Result, StoredTuple } from '../../schema/gen/results.ts';
 import { rejected } from '../../schema/rejections.ts';
 import { callWork } from './entry-work.ts';
-import { applyDefine } from './grid/define.ts';
+import { applyDefine } from './grid/apply-definition.ts';
 import { writeBlocker } from './grid/key-checks.ts';
 import { resolve } from './jobs/apply-effects.ts';
 import { cancelOrDelete, changeJobs } from './jobs/cancel.ts';

@@ -18,7 +18,7 @@ import type {
   Step,
   UpdateAction,
 } from '../../schema/gen/log.ts';
-import type { GridParts } from './grid/definitions.ts';
+import type { GridParts } from './grid/definition-table.ts';
 import { encodeKey } from './grid/key-checks.ts';
 import { jobsWork, jobWork } from './jobs/job-work.ts';
 import { bytesOfWait, isStepCheck, stepOfWait } from './jobs/steps.ts';

@@ -5,7 +5,7 @@
 import type { SessionId, TupleId } from '../../base/ids.ts';
 import type { Intent } from '../../schema/gen/log.ts';
 import type { Rejection, Result } from '../../schema/gen/results.ts';
-import type { DefineOutcome } from './grid/define.ts';
+import type { DefineOutcome } from './grid/apply-definition.ts';
 
 /** The outcome of an operation: its result, new or stored, or why it was rejected. */
 export type OperationOutcome =

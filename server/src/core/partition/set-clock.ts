@@ -1,7 +1,7 @@
 /** Sets the clock of a partition, without ending or prolonging its timers (semantics 4.33). */
 
 import type { TimestampMs } from '../../base/ids.ts';
-import type { GridParts } from './grid/definitions.ts';
+import type { GridParts } from './grid/definition-table.ts';
 import { movedBy, moveTimers } from './grid/move-timers.ts';
 import type { SplitParts } from './splits/split-parts.ts';
 

@@ -12,7 +12,7 @@ import type {
   StoredRejection,
 } from '../../schema/gen/log.ts';
 import type { SettledResult } from '../../schema/gen/results.ts';
-import type { GridParts } from './grid/definitions.ts';
+import type { GridParts } from './grid/definition-table.ts';
 import { resolve } from './jobs/apply-effects.ts';
 import {
   beginWait,

@@ -1,6 +1,12 @@
-import { caughtUpEntriesMax } from '../../base/limits.ts';
+/** Decides whether a replica has caught up with its leader. */
 import { ProgressState } from './follower-progress.ts';
 import type { RaftStatus } from './raft-node.ts';
+
+/**
+ * A replica counts as caught up if it lacks at most this many committed entries. A busy group
+ * writes as many in a second.
+ */
+export const caughtUpEntriesMax = 2_000;
 
 /**
  * Whether a replica responds and lacks at most `caughtUpEntriesMax` entries, according to the

@@ -5,7 +5,6 @@
 import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import type { SpaceId } from '../../base/ids.ts';
-import { accessPollMs } from '../../base/limits.ts';
 import { type Failure, isFailure, noMapLeader } from '../../schema/failure.ts';
 import { Accounts, type QuotaMap } from './accounts.ts';
 import { type AdminTokens, hashOf } from './admin-tokens.ts';
@@ -13,6 +12,11 @@ import { Caller } from './caller-rights.ts';
 import type { JsonWebTokens } from './json-web-tokens.ts';
 import { type KnownToken, type Permissions, UsersAndRoles } from './users-and-roles.ts';
 
+/**
+ * How often a node checks for expired and deleted credentials of clients, and for a new admin token
+ * file, in ms.
+ */
+export const accessPollMs = 1_000;
 /** How many verified JSON Web Tokens a node caches, so that it checks each signature only once. */
 const webTokensMax = 10_000;
 

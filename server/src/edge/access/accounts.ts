@@ -1,8 +1,8 @@
 /** Keeps the account of each user, and derives its size from the quotas of the user's spaces. */
 import type { Clock } from '../../base/environment.ts';
 import type { SpaceId } from '../../base/ids.ts';
-import { budgetBytesMin } from '../../base/limits.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
+import { budgetBytesMin } from '../../core/partition-leader/context/space-budgets.ts';
 import { Account } from '../../node/calls/router/context/user-account.ts';
 import { covers, type Permissions } from './users-and-roles.ts';
 

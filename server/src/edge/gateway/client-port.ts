@@ -7,7 +7,6 @@ import { createServer, type Server, type Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
-import { accessPollMs } from '../../base/limits.ts';
 import { localHost, nameCaller } from '../../node/network/connections/socket-listeners.ts';
 import {
   type CertificateProblem,
@@ -16,6 +15,7 @@ import {
 import type { MutualTls } from '../../node/network/tls/peer-credentials.ts';
 import { tlsServer } from '../../node/network/tls/tls-server.ts';
 import type { Failure } from '../../schema/failure.ts';
+import { accessPollMs } from '../access/access-control.ts';
 
 /**
  * The operating system tests a connection after this many ms without data. gRPC tests it more often,

@@ -5,7 +5,11 @@
 
 import { groupsText } from '@tuplet/proto';
 import type { GroupId } from '../../base/ids.ts';
-import { shortfallFix, sizeText } from '../../core/cluster/room-for-replicas.ts';
+import {
+  memoryReserveShare,
+  shortfallFix,
+  sizeText,
+} from '../../core/cluster/room-for-replicas.ts';
 import type { Full, NodeAlarm } from '../../schema/gen/coordination.ts';
 import type { FreeSpace } from './disk-space.ts';
 
@@ -14,8 +18,8 @@ import type { FreeSpace } from './disk-space.ts';
  * all the time near its limit.
  */
 const alarmQuietMs = 60_000;
-/** The memory counts as nearly full if this share of the limit is used. Moves fill it no further. */
-export const memoryAlarmShare = 0.85;
+/** The memory counts as nearly full if this share of the limit is used. */
+const memoryAlarmShare = 1 - memoryReserveShare;
 /** If a sync of the log takes this long on average, there is an alarm, in ms. */
 const slowSyncMs = 100;
 /**

@@ -1,5 +1,5 @@
 import { statfs } from 'node:fs/promises';
-import { logSegmentBytes } from '../../base/limits.ts';
+import { logSegmentBytes } from '../../node/storage/write-ahead-log.ts';
 import type { Capacity } from '../../schema/gen/coordination.ts';
 
 /** The disk counts as nearly full if less than this share of it is free. */

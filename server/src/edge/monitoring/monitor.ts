@@ -9,6 +9,7 @@ import { type GroupId, type NodeId, partitionOf, type SpaceId } from '../../base
 import { peerPollMs } from '../../base/limits.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { countMachines } from '../../core/cluster/machines.ts';
+import { memoryReserveShare } from '../../core/cluster/room-for-replicas.ts';
 import type { Request } from '../../node/calls/router/context/request.ts';
 import type { Router } from '../../node/calls/router/router.ts';
 import type { StatusDetails } from '../../node/network/requests/handlers.ts';
@@ -21,13 +22,7 @@ import type { NodeHealth, NodeStatus } from '../../schema/gen/coordination.ts';
 import type { DiagnosticFile, Diagnostics } from '../admin/admin-streams.ts';
 import type { CallMeters } from '../api/call-meters.ts';
 import type { Gateway } from '../gateway/gateway.ts';
-import {
-  type AlarmKind,
-  type Alarms,
-  type CertificateNotice,
-  memoryAlarmShare,
-  type NodeCondition,
-} from './alarms.ts';
+import type { AlarmKind, Alarms, CertificateNotice, NodeCondition } from './alarms.ts';
 import { CallLatencies } from './call-latencies.ts';
 import { CutLinks } from './cut-links.ts';
 import { Delays } from './disk-and-loop-delays.ts';
@@ -220,7 +215,7 @@ export class Monitor {
       memoryLimitBytes: memory.bytesMax,
       diskAvailableBytes: availableBytes,
       diskSizeBytes: sizeBytes,
-      memory: { ...total, reserveBytes: Math.round((1 - memoryAlarmShare) * total.limitBytes) },
+      memory: { ...total, reserveBytes: Math.round(memoryReserveShare * total.limitBytes) },
       ...(disk && { disk }),
       sharesCapacity: memory.isShared,
       alarms: alarms.all().map(({ kind, message, fix }) => ({ kind, message, fix })),

@@ -2,7 +2,7 @@
 
 import { groupsText } from '@tuplet/proto';
 import type { GroupId } from '../../base/ids.ts';
-import { caughtUpEntriesMax } from '../../base/limits.ts';
+import { caughtUpEntriesMax } from '../../core/raft/caught-up.ts';
 import type { PartitionHost } from '../../node/replicas/partition-host.ts';
 import type { Replica } from '../../node/replicas/raft-groups/replica.ts';
 import type { GroupStatus } from '../../schema/gen/coordination.ts';

@@ -3,14 +3,13 @@
 import { decodeValue } from '@tuplet/proto';
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import type { LoggedEventKind } from '../../core/partition/events/event-codec.ts';
-import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
+import { type LoggedEventKind, loggedEventKinds } from '../../core/partition/events/event-codec.ts';
 import type { SpaceReaders } from '../../core/partition/events/named-readers.ts';
 import { holdsBack } from '../../core/partition/grid/definition.ts';
 import type { SpaceHistory } from '../../core/partition/history/space-history.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import type { Leader } from '../../core/partition-leader/leader.ts';
-import type { Queue } from '../../core/partition-leader/search/queues/queue.ts';
+import type { Queue } from '../../core/partition-leader/search/job-queues/queue.ts';
 import type { ContendedRecord, SpaceLoad, TagLoad } from '../../schema/gen/coordination.ts';
 import type { SpaceQuotas } from '../../schema/gen/map.ts';
 import { mostContended, states, summedTags } from '../admin/summed-loads.ts';

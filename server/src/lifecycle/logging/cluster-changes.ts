@@ -5,7 +5,7 @@ import { every } from '../../base/every.ts';
 import type { GroupId, NodeId, SpaceId } from '../../base/ids.ts';
 import { raftTickMs } from '../../base/limits.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import { cutText } from '../../core/cluster/cut-text.ts';
+import { cutText } from '../../core/cluster/describe-cut.ts';
 import type { Replica } from '../../node/replicas/raft-groups/replica.ts';
 import type { NodeState, Split } from '../../schema/gen/map.ts';
 import { type NodeLog, secondsText, spacesText } from './node-events.ts';

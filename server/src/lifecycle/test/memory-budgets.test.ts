@@ -1,5 +1,5 @@
 import test from 'ava';
-import { memoryBudgets } from '../node.ts';
+import { memoryBudgets } from '../memory-budgets.ts';
 
 test('the budgets of all processes together are those of one', (t) => {
   const memoryBytesMax = 960_000_000;

@@ -8,7 +8,6 @@ import type { LeaderMove } from '../../core/cluster/plan-leaders.ts';
 import type { RoomReports } from '../../core/cluster/room-for-replicas.ts';
 import type { Message } from '../../core/raft/message.ts';
 import { type Failure, invalid } from '../../schema/failure.ts';
-import type { PlanSplit, SplitPlanned } from '../../schema/gen/coordination.ts';
 import {
   type Announcement,
   type BetweenLeaders,
@@ -20,7 +19,9 @@ import {
   type LossAccepted,
   type NodeHealth,
   type NodeStatus,
+  type PlanSplit,
   type SpaceUse,
+  type SplitPlanned,
   type ToLeader,
   writeRpcRequest,
   writeToLeader,

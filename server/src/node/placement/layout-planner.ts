@@ -1,7 +1,7 @@
 /** Splits partitions that stay busy or grow large, and merges those that are small and cold. Runs on the leader of the cluster map. */
 import type { Clock } from '../../base/environment.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import { cutText } from '../../core/cluster/cut-text.ts';
+import { cutText } from '../../core/cluster/describe-cut.ts';
 import { mergeCandidates } from '../../core/cluster/plan-merges.ts';
 import { type SplitCandidate, splitCandidates } from '../../core/cluster/plan-splits.ts';
 import type { Split } from '../../schema/gen/map.ts';

@@ -1,10 +1,11 @@
 import { assert, present } from '../../base/assert.ts';
 import type { PartitionId } from '../../base/ids.ts';
-import { frameBytesMax, logSegmentBytes } from '../../base/limits.ts';
+import { frameBytesMax } from '../../base/limits.ts';
 import { mapGroup } from '../../core/cluster/placement-table.ts';
 import { type Message, MessageKind } from '../../core/raft/message.ts';
 import type { Role } from '../../core/raft/state.ts';
 import type { Storage } from '../storage/storage.ts';
+import { logSegmentBytes } from '../storage/write-ahead-log.ts';
 import type { HostOptions } from './context/host-options.ts';
 import type { Peers } from './context/peers.ts';
 import type { GroupPast, GroupSurroundings } from './raft-groups/group.ts';

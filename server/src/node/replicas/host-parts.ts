@@ -2,10 +2,11 @@
 
 import { rethrow } from '../../base/assert.ts';
 import { CallMemory } from '../../base/call-memory.ts';
-import { limits, logSegmentBytes } from '../../base/limits.ts';
+import { limits } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { budgetOf } from '../../core/partition-leader/context/space-budgets.ts';
 import type { Storage } from '../storage/storage.ts';
+import { logSegmentBytes } from '../storage/write-ahead-log.ts';
 import { FullNode } from './capacity/full-disk-or-memory.ts';
 import { Quotas } from './capacity/space-quotas.ts';
 import { ClusterSnapshotParts } from './cluster-snapshot-parts.ts';

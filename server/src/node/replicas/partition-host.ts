@@ -2,7 +2,7 @@ import type { CallMemory } from '../../base/call-memory.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { FileAddress } from '../../base/file-address.ts';
 import type { GroupId, LogIndex, PartitionId, SpaceId, Term, TimestampMs } from '../../base/ids.ts';
-import { logSegmentBytes, reportDelayMsMax, tupleOverheadBytes } from '../../base/limits.ts';
+import { reportDelayMsMax, tupleOverheadBytes } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { isSmall } from '../../core/partition/splits/close-child.ts';
 import type { Leader, LeaderStats } from '../../core/partition-leader/leader.ts';
@@ -22,6 +22,7 @@ import type {
 import type { CloseCommand, Command, SplitCommand } from '../../schema/gen/log.ts';
 import type { Split } from '../../schema/gen/map.ts';
 import { snapshotsKept } from '../storage/snapshots.ts';
+import { logSegmentBytes } from '../storage/write-ahead-log.ts';
 import type { ClusterSnapshotParts } from './cluster-snapshot-parts.ts';
 import type { HostOptions } from './context/host-options.ts';
 import type { Peers } from './context/peers.ts';

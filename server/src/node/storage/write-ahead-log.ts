@@ -29,12 +29,17 @@ import {
   sealFrame,
   seedOf,
 } from './frame.ts';
+import { halvesOf, PendingFrame, record, writeBytes } from './frame-recorder.ts';
 import type { Holder, LogContents } from './log-contents.ts';
 import { openIdentity, WatermarkFile } from './log-identity.ts';
-import { halvesOf, PendingFrame, record, writeBytes } from './recorder.ts';
 import { type Recovery, recover } from './recover-log.ts';
 import { type Segment, SegmentPool, type SharedRoom } from './segments.ts';
 
+/**
+ * Size of a log segment in bytes. Large enough that a new one is rarely needed, small enough that
+ * two spare segments do not matter.
+ */
+export const logSegmentBytes: number = 64 * 1_048_576;
 /**
  * Minimum segment size that `open` accepts, in bytes. It has room for a head with 257 groups and a
  * few writes.
@@ -47,6 +52,7 @@ const logSegmentBytesMin = 64 * 1_024;
 const logWatermarkMs = 1_000;
 /** A sync that takes at least this long is reported, in ms. A healthy disk needs less than 20. */
 const slowSyncMs = 50;
+assert(logSegmentBytes >= 2 * frameBytesMax, 'a frame must fit into a segment');
 assert(logSegmentBytesMin > groupMax * 88 * 2, 'a head must fit into the smallest segment');
 
 export interface LogOptions {

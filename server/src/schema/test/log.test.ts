@@ -29,8 +29,16 @@ import type {
   TupleId,
 } from '../../base/ids.ts';
 import { readTemplate } from '../fields.ts';
-import type { Command, Entry, NewTuple, Operation, SessionOperation } from '../gen/log.ts';
-import { type ReaderChange, readEntry, writeEntry } from '../gen/log.ts';
+import {
+  type Command,
+  type Entry,
+  type NewTuple,
+  type Operation,
+  type ReaderChange,
+  readEntry,
+  type SessionOperation,
+  writeEntry,
+} from '../gen/log.ts';
 import type { Merge } from '../gen/map.ts';
 import { levels, levelsText } from '../levels.ts';
 

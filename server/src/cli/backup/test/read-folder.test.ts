@@ -15,10 +15,10 @@ import {
   type TimestampMs,
   type TupleId,
 } from '../../../base/ids.ts';
-import { restoredIdsSkipped } from '../../../base/limits.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
+import { restoredIdsSkipped } from '../../../core/partition/snapshot/restored-state.ts';
 import { SnapshotCut } from '../../../core/partition/snapshot/snapshot.ts';
 import { stateHashOf } from '../../../core/partition/snapshot/state-hash.ts';
 import { away, loadState, op, other } from '../../../core/partition/test/testing-driver.ts';

@@ -3,7 +3,8 @@ import test from 'ava';
 import { startHouse } from '../../../../test/contract/house.ts';
 import { runCommand } from '../../../../test/process/command.ts';
 import type { Session } from '../../connection/client-command.ts';
-import { emptied, lower, raise, setState } from '../cluster-commands.ts';
+import { emptied, setState } from '../cluster-commands.ts';
+import { lower, raise } from '../upgrade-commands.ts';
 
 /** Waits for a node to be empty that shows these states, one per check. The last one repeats. */
 async function waited(

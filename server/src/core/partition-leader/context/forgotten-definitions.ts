@@ -7,7 +7,7 @@ import { decodeMessage } from '../../../base/wire-fields.ts';
 import type { Closed, DefineCommand } from '../../../schema/gen/log.ts';
 import { readChildContents } from '../../../schema/gen/snapshot.ts';
 import { isPlain, plainDefinition } from '../../partition/grid/definition.ts';
-import type { Defined } from '../../partition/grid/definitions.ts';
+import type { Defined } from '../../partition/grid/definition-table.ts';
 import type { LeaderBasics } from './leader-basics.ts';
 import { holds, isCopy } from './own-definitions.ts';
 

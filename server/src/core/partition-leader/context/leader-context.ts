@@ -9,7 +9,7 @@ import type { RequestRejection } from '../../../schema/rejections.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
 import { Indexes } from '../search/indexes.ts';
-import { Queues } from '../search/queues/queues.ts';
+import { Queues } from '../search/job-queues/queues.ts';
 import { Search, type SearchQuery } from '../search/search.ts';
 import { Searches } from '../search/searches.ts';
 import { TupleMatcher } from '../search/tuple-matcher.ts';

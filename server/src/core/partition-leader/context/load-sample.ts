@@ -1,12 +1,11 @@
 /** Remembers which tuples a leader has recently worked on, and which of them commit together. A split follows that. */
 
-import type { Meter } from '@tuplet/proto';
-import { FieldOffsets, fieldPaths } from '@tuplet/proto';
+import { FieldOffsets, fieldPaths, type Meter } from '@tuplet/proto';
 import { flatMap } from '../../../base/collections.ts';
 import type { Slot, SpaceId } from '../../../base/ids.ts';
 import { tagBytesMax } from '../../../base/limits.ts';
 import type { NewTuple } from '../../../schema/gen/log.ts';
-import type { Defined } from '../../partition/grid/definitions.ts';
+import type { Defined } from '../../partition/grid/definition-table.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { Footprint } from '../../partition/store/intents.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';

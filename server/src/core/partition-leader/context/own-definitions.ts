@@ -4,7 +4,7 @@
  */
 import type { Split } from '../../../schema/gen/map.ts';
 import { routingOf } from '../../cluster/space-checks.ts';
-import type { Defined } from '../../partition/grid/definitions.ts';
+import type { Defined } from '../../partition/grid/definition-table.ts';
 import type { LeaderBasics } from './leader-basics.ts';
 
 /**

@@ -13,6 +13,9 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow } from '../../partition/store/rows.ts';
 import type { LeaderBasics } from './leader-basics.ts';
 
+/** In a full space or node, even the deepest job can use fewer than so many reserves (semantics 10.4). */
+export const reservesMax = 3;
+
 const offsets = new FieldOffsets();
 
 /** How many reserves a job of this depth can use: 1, 2, 2⅓, 2½ and so on, but always fewer than `reservesMax`. */

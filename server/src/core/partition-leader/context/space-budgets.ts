@@ -4,7 +4,6 @@
  */
 
 import type { SpaceId } from '../../../base/ids.ts';
-import { budgetBytesMin } from '../../../base/limits.ts';
 import type { Change, Mutate } from '../../../schema/gen/coordination.ts';
 import type { SpaceQuotas } from '../../../schema/gen/map.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
@@ -12,6 +11,11 @@ import { claimExists } from '../../partition/jobs/job-life.ts';
 import { writtenTupleBytes } from '../../partition/sessions/sessions.ts';
 import type { LeaderBasics } from './leader-basics.ts';
 
+/**
+ * The budget of a space is its quota of bytes, but at least this many bytes. Idle clients leave their last
+ * results behind, and those of several must fit even if the tuples are large.
+ */
+export const budgetBytesMin: number = 16 * 1_048_576;
 /** Steps and reasons can use this multiple of the budget, so that work can be finished. */
 const workShare = 2;
 /** The oldest open operation of a session can always store a result of this size, in bytes. */

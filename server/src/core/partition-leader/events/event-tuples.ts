@@ -4,7 +4,6 @@
  *     ['tuplet/event', name, kind, tuple, old, details]
  */
 
-import type { Meter } from '@tuplet/proto';
 import {
   compileTemplate,
   ELEMENT_TAG,
@@ -14,6 +13,7 @@ import {
   isCanonicalTuple,
   isProblem,
   limits,
+  type Meter,
   matchTuple,
   StoredTag,
   type Template,
@@ -26,9 +26,8 @@ import type { PartitionId, Slot } from '../../../base/ids.ts';
 import type { NewTuple, ReaderOptions } from '../../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../../schema/gen/map.ts';
 import { reasonText } from '../../../schema/job-reasons.ts';
-import type { SpaceEvent } from '../../partition/events/event-codec.ts';
-import { decodeEvent, tuplesIn } from '../../partition/events/event-codec.ts';
-import { eventSlot } from '../search/queues/queued-definitions.ts';
+import { decodeEvent, type SpaceEvent, tuplesIn } from '../../partition/events/event-codec.ts';
+import { eventSlot } from '../search/job-queues/queued-definitions.ts';
 
 const offsets = new FieldOffsets();
 const anySize = { tupleBytesMax: limits.storedBytesMax };

@@ -4,7 +4,6 @@
  */
 import { initialPartitionOf } from '@tuplet/proto';
 import type { PartitionId, RouterId, SpaceId } from '../../../base/ids.ts';
-import { readerBytesDefault } from '../../../base/limits.ts';
 import type { ReaderRequest, ReaderState } from '../../../schema/gen/coordination.ts';
 import type { NewTuple, ReaderChange } from '../../../schema/gen/log.ts';
 import type { NamedReader } from '../../partition/events/named-readers.ts';
@@ -14,6 +13,11 @@ import type { OutboxMessages } from '../tuples/outbox-delivery.ts';
 import type { Takes } from '../tuples/takes.ts';
 import { EventTuples } from './event-tuples.ts';
 
+/**
+ * How many bytes of events a partition keeps for named readers while their space or node is full,
+ * unless the space has another limit. Enough for about 80,000 small events.
+ */
+const readerBytesDefault: number = 32 * 1_048_576;
 /** Events wait while the outbox has this many bytes, because they need less memory than their tuples. */
 const outboxBytesMax = 4_194_304;
 

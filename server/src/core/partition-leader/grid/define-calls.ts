@@ -5,11 +5,10 @@
 
 import { decodeTuple, FieldOffsets, Fifo, identityOfValue, valueText } from '@tuplet/proto';
 import type { RouterId, SpaceId } from '../../../base/ids.ts';
-import { definitionsBytesMax } from '../../../base/limits.ts';
 import type { Answer, DefinitionCall } from '../../../schema/gen/coordination.ts';
 import type { Definition } from '../../../schema/gen/log.ts';
 import { describeRejection, type RequestRejection } from '../../../schema/rejections.ts';
-import { type Conflict, needsCheck, needsIndex } from '../../partition/grid/define.ts';
+import { type Conflict, needsCheck, needsIndex } from '../../partition/grid/apply-definition.ts';
 import {
   areEqual,
   changesOrder,
@@ -18,6 +17,7 @@ import {
   isPlain,
   optionsOf,
 } from '../../partition/grid/definition.ts';
+import { definitionsBytesMax } from '../../partition/grid/definition-table.ts';
 import { NamedFields, typeText } from '../../partition/grid/fields.ts';
 import { keyText } from '../../partition/grid/key-checks.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';

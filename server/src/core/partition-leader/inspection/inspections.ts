@@ -18,7 +18,7 @@ import { isComplete } from '../../partition/store/stub.ts';
 import { rejectionOfMemory } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-costs.ts';
-import { differenceOf } from './shared-things.ts';
+import { differenceOf } from './nearest-tuple.ts';
 import { WaiterListing, type WaiterSources } from './waiter-listing.ts';
 
 /** How many matches of a thing are counted, and how many tuples are candidates for the nearest one. */

@@ -1,7 +1,7 @@
 /** Walks over the waiters of a leader in slices, like a search over tuples, and sums them up by the thing that they want. */
 import { fixedValue, floatOf, type Template } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
-import { listedBytesMax, listingBytesMax } from '../../../base/limits.ts';
+import { listedBytesMax } from '../../../base/limits.ts';
 import { type ByteString, toByteString } from '../../../schema/fields.ts';
 import type {
   AskWaiters,
@@ -23,6 +23,8 @@ import type { WaitingTransactions } from '../waiting-transactions/waiting-transa
 import { FirstWaiters, hasTurn, WaitersAhead } from './serving-order.ts';
 import { compareQueues, thingOf } from './shared-things.ts';
 
+/** The waiters of a listing have at most about this many bytes of templates, besides the first one of each queue. */
+const listingBytesMax = 262_144;
 /** A listing follows this many things that are taken, and as many records. Those with the oldest waiters get in. */
 const thingsMax = 500;
 /** It remembers the things of this many templates. */

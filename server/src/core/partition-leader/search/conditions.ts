@@ -1,6 +1,5 @@
 /** Finds what an index can use of a template: the fields with fixed values, and those with ranges. */
 
-import type { Meter } from '@tuplet/proto';
 import {
   type CompiledMatcher,
   type CompiledPattern,
@@ -12,6 +11,7 @@ import {
   isSamePath,
   keyOf,
   keyOfStored,
+  type Meter,
   matchValue,
   type Run,
   StoredTag,

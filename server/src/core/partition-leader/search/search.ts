@@ -1,6 +1,5 @@
 /** A search that can continue over several turns, while its tuples change. */
-import type { FieldPath, Template } from '@tuplet/proto';
-import { FieldOffsets, MATCHES } from '@tuplet/proto';
+import { FieldOffsets, type FieldPath, MATCHES, type Template } from '@tuplet/proto';
 import { ExactSum } from '../../../base/exact-sum.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Order, PartialSum, Position, SearchPlan } from '../../../schema/gen/coordination.ts';

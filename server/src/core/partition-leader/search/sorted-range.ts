@@ -1,6 +1,5 @@
 /** What a sorted read depends on: the matches up to its last result, as with the next-key locks of InnoDB. */
-import type { Template } from '@tuplet/proto';
-import { FieldOffsets } from '@tuplet/proto';
+import { FieldOffsets, type Template } from '@tuplet/proto';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import type { Effect } from '../../../schema/gen/log.ts';
 import { comparePositions, sortKey } from '../../partition/store/field-order.ts';

@@ -3,7 +3,7 @@ import type { Grant, Usage } from '../../../schema/gen/coordination.ts';
 import { noLimit } from '../../partition/grid/definition.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
-import { noShare, type Queue } from '../search/queues/queue.ts';
+import { noShare, type Queue } from '../search/job-queues/queue.ts';
 
 /** Takes rely on a final share for this long, in ms. The next round comes earlier, unless the limiter has a new leader. */
 const finalMs = 100;

@@ -8,7 +8,7 @@ import type { PartitionId, SpaceId } from '../../../base/ids.ts';
 import type { Share, Usage } from '../../../schema/gen/coordination.ts';
 import { layoutOf } from '../../cluster/space-checks.ts';
 import type { LeaderBasics } from '../context/leader-basics.ts';
-import { noShare } from '../search/queues/queue.ts';
+import { noShare } from '../search/job-queues/queue.ts';
 import { divide, type Need } from './divide-limit.ts';
 
 /** While partitions have jobs, the shares are reconsidered this often, in ms. */

@@ -1,7 +1,6 @@
 /** Keeps the increments of a commit from passing the waiters of their records (protocol Q3, Q6). */
 
-import type { Meter } from '@tuplet/proto';
-import { decodeValue, type Template } from '@tuplet/proto';
+import { decodeValue, type Meter, type Template } from '@tuplet/proto';
 import { flatMap, merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type {

@@ -1,7 +1,7 @@
 /** Which tuples a read or a change can concern, so that a read plans only the changes that it can see. */
 import { FieldOffsets, hash32, keyOf, keyOfStored, type Template } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
-import type { Defined } from '../../partition/grid/definitions.ts';
+import type { Defined } from '../../partition/grid/definition-table.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
 import { tagKeys } from '../search/conditions.ts';

@@ -10,7 +10,7 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { awaitClient } from '../context/park-call.ts';
-import { QueueWalk } from '../search/queues/queue-walk.ts';
+import { QueueWalk } from '../search/job-queues/queue-walk.ts';
 import { type KnownMatches, listed, type RowFilter, Walk } from '../search/walk.ts';
 import { type Fit, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
 import type { IsAhead } from '../wait-queue/reservations.ts';

@@ -1,5 +1,4 @@
 import type { PartitionId } from '../../../base/ids.ts';
-import { reservesMax } from '../../../base/limits.ts';
 import type { Deliver, Delivered } from '../../../schema/gen/coordination.ts';
 import type { MergeCommand, OutboxMessage } from '../../../schema/gen/log.ts';
 import type { OutboxMessagePlace } from '../../../schema/gen/results.ts';
@@ -9,6 +8,7 @@ import { bytesOf } from '../../partition/tuples/outbox.ts';
 import { removalsBefore } from '../context/forgotten-definitions.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { hasUnknownSpace } from '../context/own-definitions.ts';
+import { reservesMax } from '../context/pipeline-depths.ts';
 import { askAgainMs } from '../context/ports.ts';
 import type { Takes } from './takes.ts';
 

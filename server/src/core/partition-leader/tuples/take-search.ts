@@ -6,7 +6,7 @@ import { SetMap } from '../../../base/set-map.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import type { Queue } from '../search/queues/queue.ts';
+import type { Queue } from '../search/job-queues/queue.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import type { KnownMatches, RowFilter, Walk } from '../search/walk.ts';
 import { TakeMatches } from './take-matches.ts';

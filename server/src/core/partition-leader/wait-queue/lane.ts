@@ -4,7 +4,7 @@ import { present } from '../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { Row } from '../../partition/store/rows.ts';
-import type { Queue } from '../search/queues/queue.ts';
+import type { Queue } from '../search/job-queues/queue.ts';
 import { type Link, type Ranked, RankedList } from '../search/ranked-list.ts';
 import type { IndexEntry, Waiting } from '../search/waiting-index.ts';
 import type { FairShare } from './fair-shares.ts';

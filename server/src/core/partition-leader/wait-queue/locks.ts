@@ -2,7 +2,7 @@ import { NumberMap } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
-import type { Queues } from '../search/queues/queues.ts';
+import type { Queues } from '../search/job-queues/queues.ts';
 import type { ParkedCalls } from './parked-calls.ts';
 
 /** The parts of the leader that must learn when a lock ends. */

@@ -1,5 +1,4 @@
-import type { Meter } from '@tuplet/proto';
-import { encodeValue, type Value } from '@tuplet/proto';
+import { encodeValue, type Meter, type Value } from '@tuplet/proto';
 import type { TupleId } from '../../../base/ids.ts';
 import { incremented } from '../../partition/grid/increment.ts';
 

@@ -1,9 +1,9 @@
 /** What a need means for the templates and the records of a partition. */
 
-import type { Meter } from '@tuplet/proto';
 import {
   type CompiledMatcher,
   FieldOffsets,
+  type Meter,
   matchTuple,
   numberOf,
   Template,

@@ -1,7 +1,6 @@
 /** Gives a waiting transaction its turn: reserves what it needs, and wakes it (protocol Q2 to Q5). */
 
-import type { Meter } from '@tuplet/proto';
-import { numberOf } from '@tuplet/proto';
+import { type Meter, numberOf } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { Slot, TupleId } from '../../../base/ids.ts';
 import type { EarlierIncrement } from '../../../schema/gen/log.ts';

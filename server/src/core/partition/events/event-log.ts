@@ -18,7 +18,6 @@ import type { EventPlace } from '../../../schema/gen/results.ts';
 import { ByteLog, type ByteLogCut, recordsOf } from '../store/byte-log.ts';
 import type { Row } from '../store/rows.ts';
 import type { TupleStore } from '../store/tuple-store.ts';
-import type { LoggedEventKind } from './event-codec.ts';
 import {
   blankedIf,
   decodeEvent,
@@ -28,6 +27,7 @@ import {
   eventBytes,
   eventHeadBytes,
   eventTimestampMs,
+  type LoggedEventKind,
   lastFlagAt,
   loggedEventKinds,
   placeOf,

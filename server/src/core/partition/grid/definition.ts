@@ -1,6 +1,5 @@
 /** What a definition means: which options it uses, how large it is, and the hash of a tuple's key. */
 
-import type { Meter } from '@tuplet/proto';
 import {
   encodeValue,
   type FieldOffsets,
@@ -9,6 +8,7 @@ import {
   hashInto,
   keyOf,
   kindNames,
+  type Meter,
   rateText,
   type Value,
   Writer,

@@ -1,6 +1,5 @@
 /** Finds tuples by their unique keys, and checks that a change keeps the keys unique (semantics 7.3 to 7.6). */
 
-import type { Meter } from '@tuplet/proto';
 import {
   contentStart,
   decodeValue,
@@ -9,6 +8,7 @@ import {
   type FieldPath,
   locate,
   located,
+  type Meter,
   noMeter,
   StoredTag,
   type Value,
@@ -25,7 +25,7 @@ import { rejected } from '../../../schema/rejections.ts';
 import { cannotBeUndone } from '../jobs/job.ts';
 import { currentJob, isCancellable } from '../jobs/job-life.ts';
 import { noRow, type Row } from '../store/rows.ts';
-import type { Defined, GridParts } from './definitions.ts';
+import type { Defined, GridParts } from './definition-table.ts';
 import type { UniqueKeys } from './unique-keys.ts';
 
 const keyWriter = new Writer(1_024);

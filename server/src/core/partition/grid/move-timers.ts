@@ -12,7 +12,7 @@ import { outageMsMax } from '../../../base/limits.ts';
 import { deadlineOf } from '../jobs/job-life.ts';
 import { endOf } from '../store/deadlines.ts';
 import type { Row } from '../store/rows.ts';
-import type { GridParts } from './definitions.ts';
+import type { GridParts } from './definition-table.ts';
 
 const any: MatcherSpec = { kind: 'any' };
 const cron: MatcherSpec = { kind: 'formal', formal: Kind.STRING };

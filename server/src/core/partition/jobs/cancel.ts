@@ -8,8 +8,7 @@ import type {
   JobSelection,
 } from '../../../schema/gen/log.ts';
 import { batches } from '../store/batches.ts';
-import type { Row } from '../store/rows.ts';
-import { noRow, stateNumbers } from '../store/rows.ts';
+import { noRow, type Row, stateNumbers } from '../store/rows.ts';
 import {
   cancelJob,
   canRevive,

@@ -1,7 +1,6 @@
 /** The steps of a job, and their limits. Replicas must agree on these, so they cannot change. */
 
-import type { Meter } from '@tuplet/proto';
-import { FieldOffsets, limits, matchTuple } from '@tuplet/proto';
+import { FieldOffsets, limits, type Meter, matchTuple } from '@tuplet/proto';
 import type { Settlement, Step, StoredRejection, Wait } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
 import { allNeeds, templateOf } from './wait-table.ts';

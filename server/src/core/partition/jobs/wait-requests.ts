@@ -1,6 +1,5 @@
 /** Tells the partitions with the matches what a job waits for, and where it stands in their wait queues (protocol A1). */
 
-import type { Meter } from '@tuplet/proto';
 import {
   decodeValue,
   FieldOffsets,
@@ -9,6 +8,7 @@ import {
   keyOf,
   locate,
   located,
+  type Meter,
   numberOf,
   StoredTag,
   type Value,

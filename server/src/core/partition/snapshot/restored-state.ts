@@ -9,7 +9,7 @@
 import { malformed } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import { counterOfRevision, countersMax, type LogIndex, type SpaceId } from '../../../base/ids.ts';
-import { restoredIdsSkipped, type StateLimits } from '../../../base/limits.ts';
+import type { StateLimits } from '../../../base/limits.ts';
 import type { SnapshotJob } from '../../../schema/gen/snapshot.ts';
 import { loadedJob } from '../jobs/job.ts';
 import { endWait, isWaiting, unclaimed } from '../jobs/job-life.ts';
@@ -18,6 +18,12 @@ import type { ReadRecord } from '../store/file-references.ts';
 import { noRow } from '../store/rows.ts';
 import type { LoadedTuple } from './tuple-load.ts';
 import { TupleReader } from './tuple-reader.ts';
+
+/**
+ * The minimum number of ids and revisions that a restore skips in each partition. An older backup skips more
+ * (`idsToSkip`). The ids last for thousands of successive restores, or for 8 if each backup is a year old.
+ */
+export const restoredIdsSkipped: number = 2 ** 32;
 
 /**
  * Add the chunks of a snapshot in order; they can have any size. Every replica creates the same

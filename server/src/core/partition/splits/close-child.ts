@@ -3,7 +3,7 @@ import { present } from '../../../base/assert.ts';
 import { counterOfRevision, type SpaceId } from '../../../base/ids.ts';
 import type { CloseCommand } from '../../../schema/gen/log.ts';
 import type { ChildContents, MovedTuple } from '../../../schema/gen/snapshot.ts';
-import type { Defined } from '../grid/definitions.ts';
+import type { Defined } from '../grid/definition-table.ts';
 import { savedJob } from '../jobs/job.ts';
 import { saveKnown } from '../sessions/saved-session.ts';
 import { finite } from '../store/deadlines.ts';

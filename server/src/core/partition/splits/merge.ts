@@ -12,8 +12,8 @@ import {
   type MovedTuple,
   readChildContents,
 } from '../../../schema/gen/snapshot.ts';
-import { existingKeys } from '../grid/define.ts';
-import { addJobTags, type Defined } from '../grid/definitions.ts';
+import { existingKeys } from '../grid/apply-definition.ts';
+import { addJobTags, type Defined } from '../grid/definition-table.ts';
 import { movedBy, moveTimers } from '../grid/move-timers.ts';
 import { allKeys } from '../grid/recent-takes.ts';
 import { UniqueKeys } from '../grid/unique-keys.ts';

@@ -1,7 +1,7 @@
 /** The parts of a partition's state that a split or a merge moves. */
 import type { LogIndex, TimestampMs } from '../../../base/ids.ts';
 import type { Removal, Split } from '../../../schema/gen/map.ts';
-import type { DefineParts } from '../grid/define.ts';
+import type { DefineParts } from '../grid/apply-definition.ts';
 import type { RequestResults } from '../sessions/request-results.ts';
 import type { PartitionFiles } from '../store/file-references.ts';
 import type { Family } from './family.ts';

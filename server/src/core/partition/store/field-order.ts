@@ -1,12 +1,12 @@
 /** Sorts tuples by a field, and then by age (semantics 3.39). Indexes, searches and routers share this. */
 
-import type { Meter } from '@tuplet/proto';
 import {
   compareBytes,
   type FieldOffsets,
   keyOf,
   locate,
   located,
+  type Meter,
   Writer,
   writeKey,
 } from '@tuplet/proto';

@@ -1,7 +1,14 @@
 /** Reads the numbers in stored tuples. */
 
-import type { Meter } from '@tuplet/proto';
-import { FieldOffsets, type FieldPath, locate, located, numberAt, StoredTag } from '@tuplet/proto';
+import {
+  FieldOffsets,
+  type FieldPath,
+  locate,
+  located,
+  type Meter,
+  numberAt,
+  StoredTag,
+} from '@tuplet/proto';
 import type { Row } from './rows.ts';
 import type { TupleStore } from './tuple-store.ts';
 

@@ -7,7 +7,6 @@
  * record then has the stubs of all its elements, or nothing.
  */
 
-import type { Meter } from '@tuplet/proto';
 import {
   type CompiledMatcher,
   type CompiledPattern,
@@ -17,6 +16,7 @@ import {
   encodeTuple,
   FieldOffsets,
   lengthAt,
+  type Meter,
   matchValue,
   reservedTagOf,
   StoredTag,

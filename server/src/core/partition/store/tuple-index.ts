@@ -1,11 +1,11 @@
 /** An index of tuples: groups them by a hash of some fields, and sorts each group by age or by a field. */
 
-import type { Meter } from '@tuplet/proto';
 import {
   equalBytes,
   FieldOffsets,
   type FieldPath,
   hash32,
+  type Meter,
   NumberMap,
   Writer,
   writePathKey,

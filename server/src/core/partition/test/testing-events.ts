@@ -1,7 +1,6 @@
 import type { LogIndex } from '../../../base/ids.ts';
 import type { EventPlace } from '../../../schema/gen/results.ts';
-import type { SpaceEvent } from '../events/event-codec.ts';
-import { decodeEvent } from '../events/event-codec.ts';
+import { decodeEvent, type SpaceEvent } from '../events/event-codec.ts';
 import type { EventLog } from '../events/event-log.ts';
 
 /** The position before every event. */

@@ -14,7 +14,7 @@ import type {
   PrepareCommand,
 } from '../../../schema/gen/log.ts';
 import type { CommittedResult, OutboxMessagePlace } from '../../../schema/gen/results.ts';
-import type { GridParts } from '../grid/definitions.ts';
+import type { GridParts } from '../grid/definition-table.ts';
 import { encodeKey, keyOfTuple } from '../grid/key-checks.ts';
 import { carryOut, resolve } from '../jobs/apply-effects.ts';
 import { copyOfStep } from '../jobs/steps.ts';

@@ -31,7 +31,7 @@ import type {
   UpdateAction,
 } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
-import type { GridParts } from '../grid/definitions.ts';
+import type { GridParts } from '../grid/definition-table.ts';
 import { incremented } from '../grid/increment.ts';
 import {
   changesKey,

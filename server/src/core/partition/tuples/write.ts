@@ -1,21 +1,21 @@
 /** Writes a tuple together with its event. */
 
-import type {
-  LogIndex,
-  PartitionId,
-  Slot,
-  SpaceId,
-  TimestampMs,
-  TupleId,
+import {
+  counterOf,
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type Slot,
+  type SpaceId,
+  type TimestampMs,
+  type TupleId,
 } from '../../../base/ids.ts';
-import { counterOf, idIn } from '../../../base/ids.ts';
 import type { NewTuple } from '../../../schema/gen/log.ts';
 import type { TupleState, WrittenTuple } from '../../../schema/gen/results.ts';
 import { dueAt } from '../events/event-codec.ts';
 import type { EventLog, EventParts } from '../events/event-log.ts';
 import { endOf, finite } from '../store/deadlines.ts';
-import type { Row } from '../store/rows.ts';
-import { deliveriesMax, failuresCounted } from '../store/rows.ts';
+import { deliveriesMax, failuresCounted, type Row } from '../store/rows.ts';
 
 /** The parts of a partition's state that a write changes. */
 export interface TupleParts extends EventParts {

@@ -9,12 +9,13 @@ import { FieldOffsets, matchTuple, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { LogIndex, PartitionId, SpaceId } from '../../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../../base/limits.ts';
-import type { LoggedEventKind, SpaceEvent } from '../../../core/partition/events/event-codec.ts';
 import {
   decodeEvent,
   type EventLabel,
   endsRevision,
+  type LoggedEventKind,
   labelOf,
+  type SpaceEvent,
   tuplesIn,
 } from '../../../core/partition/events/event-codec.ts';
 import { contentBytes } from '../../../core/partition/jobs/describe-tuples.ts';

@@ -44,8 +44,9 @@ import { createReader, listReaders, removeReader } from './procedures/readers.ts
 import { deleteSchedule, setSchedule } from './procedures/schedules.ts';
 import { takeAcross } from './procedures/take-across.ts';
 import { listWaitQueues } from './procedures/wait-queues.ts';
+import { CountCall } from './reads/count-call.ts';
 import { inspectCall } from './reads/inspect-call.ts';
-import { CountCall, ReadCall } from './reads/read-calls.ts';
+import { ReadCall } from './reads/read-call.ts';
 import { TransactionRead } from './reads/transaction-read.ts';
 import type { NodeSessions } from './sessions/node-sessions.ts';
 import { AcknowledgeCall, type Acknowledged, HomeCall } from './sessions/session-calls.ts';

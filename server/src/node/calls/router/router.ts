@@ -50,7 +50,7 @@ import { MapLookupCall } from './map-lookup-call.ts';
 import { type OpenCall, OpenCalls, type WaitingGroup } from './open-calls.ts';
 import { failureOfStep } from './procedures/finish-step.ts';
 import { ProcedureCall, ProcedureSteps } from './procedures/procedure.ts';
-import { SearchCall } from './reads/read-calls.ts';
+import { SearchCall } from './reads/search-call.ts';
 import { NodeSessions } from './sessions/node-sessions.ts';
 import type { SessionOwner } from './sessions/session-owner.ts';
 

@@ -5,7 +5,7 @@
  * in smaller batches, until the cause fails alone. The partition keeps that size with each job, so this also
  * works across workers and crashes.
  */
-import { batchShrinking } from '../../../core/partition/jobs/job-life.ts';
+import { batchShrinking } from '../../../core/partition/jobs/failure-limits.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 
 export class BatchBackoff {

@@ -4,7 +4,7 @@ import { durationMsMax, errorRow, hash32, limits, manyMax } from '@tuplet/proto'
 import { flatMap, merge } from '../../../base/collections.ts';
 import { groupBy } from '../../../base/group-by.ts';
 import { originOf } from '../../../base/ids.ts';
-import { batchShrinking } from '../../../core/partition/jobs/job-life.ts';
+import { batchShrinking } from '../../../core/partition/jobs/failure-limits.ts';
 import { claimLost, type Failure, isFailure } from '../../../schema/failure.ts';
 import type { ClaimKey } from '../../../schema/gen/log.ts';
 import {

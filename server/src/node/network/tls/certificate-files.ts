@@ -1,40 +1,22 @@
-/**
- * Loads and checks the node's certificates, reloads them when their files change, and warns before
- * they expire.
- */
-import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
+/** Loads and checks the node's certificates, and reloads them when their files change. */
+import { createPrivateKey, type KeyObject } from 'node:crypto';
 import { watchFile } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { checkServerIdentity, createSecureContext } from 'node:tls';
 import { StartError } from '../../system/start-error.ts';
+import { type EndingCertificate, watchExpiry } from './certificate-expiry.ts';
+import {
+  type CertificatePaths,
+  hasSigned,
+  parsed,
+  rejected,
+  textOf,
+} from './parse-certificates.ts';
 import type { Certificates, MutualTls } from './peer-credentials.ts';
-import { type RevocationTimes, revocationTimes } from './revocation-list.ts';
 import { contextOf } from './tls-server.ts';
 
 /** How often a node checks whether its certificate files have changed, in ms. */
 const certificatesPollMs = 5_000;
-/** The node warns this long before a certificate expires, in ms. */
-const certificatesEndMs = 30 * 24 * 3_600_000;
-/** For short-lived certificates, the warning starts when this share of the lifetime is left. */
-const certificatesEndShare = 1 / 3;
-/** Pause between two warnings about an expiring certificate, in ms. */
-const certificatesToldMs = 24 * 3_600_000;
-
-export interface CertificatePaths {
-  /** The CA certificates that signed the certificates of connecting nodes or clients. */
-  readonly authority: string;
-  /** The node's own certificate, followed by any intermediate certificates. */
-  readonly certificate: string;
-  readonly key: string;
-}
-
-/** A certificate or revocation list that has expired or expires soon. */
-interface EndingCertificate {
-  readonly message: string;
-  readonly hasExpired: boolean;
-  /** Whether it is this node's certificate. The others are used to check those of peers. */
-  readonly isOwn: boolean;
-}
 
 /** How the certificates are used, and callbacks for changes. */
 export interface CertificateUse {
@@ -109,92 +91,9 @@ export async function certificatesFrom(
     rejectedFor = '';
     changed();
   });
-  tellEnds(tls, paths, use);
+  watchExpiry(tls, paths, use, polling.interval);
   return tls;
 }
-
-/** Warns about certificates that expire soon. */
-function tellEnds(tls: MutualTls, paths: CertificatePaths, use: CertificateUse): void {
-  let read: Certificates | undefined;
-  let ends: ReturnType<typeof endsOf> = [];
-  let told = '';
-  let toldMs = 0;
-  const poll = (): void => {
-    if (read !== tls.current) ends = endsOf(tls.current, paths, use.peers);
-    read = tls.current;
-    const nowMs = use.wallMs();
-    const endings = ends
-      .filter(({ warnMs }) => warnMs < nowMs)
-      .map(({ what, path, endMs }) => {
-        const day = new Date(endMs).toISOString().slice(0, 10);
-        const hasExpired = endMs <= nowMs;
-        const message = `the ${what} in ${path} ${hasExpired ? 'expired' : 'expires'} on ${day}: replace it`;
-        return { message, hasExpired, isOwn: path === paths.certificate };
-      });
-    const text = endings.map(({ message }) => message).join('\n');
-    if (text === told && (text === '' || nowMs - toldMs < certificatesToldMs)) return;
-    told = text;
-    toldMs = nowMs;
-    use.onEnding(endings);
-  };
-  poll();
-  // Like the file checks, this timer does not keep the process alive.
-  setInterval(poll, use.pollMs ?? certificatesPollMs).unref();
-}
-
-/** When a certificate expires, and from when on this is reported, in Unix milliseconds. */
-interface End {
-  readonly endMs: number;
-  readonly warnMs: number;
-}
-
-/** Something in a file that expires. */
-interface Ending extends End {
-  readonly what: 'certificate' | 'revocation list';
-  readonly path: string;
-}
-
-/** Certificates that are renewed every few days must not raise an alarm all the time. */
-function endOf({ beginMs, endMs }: RevocationTimes): End {
-  const lifeMs = endMs - beginMs;
-  return { endMs, warnMs: endMs - Math.min(certificatesEndMs, lifeMs * certificatesEndShare) };
-}
-
-/**
- * Expiry times: the earliest in the node's certificate file, that of the CA, and those of its
- * revocation lists. Once a list has expired, all certificates of clients are rejected.
- */
-function endsOf(
-  { authority, certificate }: Certificates,
-  paths: CertificatePaths,
-  peers: CertificateUse['peers'],
-): readonly Ending[] {
-  const chain = parsed(certificate, paths.certificate);
-  // The other CAs have signed the certificates of clients.
-  const above = parsed(authority, paths.authority).filter(
-    (each) => peers === 'clients' || chain.some((other) => hasSigned(each, other)),
-  );
-  const ends = (certificates: readonly X509Certificate[]): readonly End[] =>
-    certificates
-      .map(({ validFrom, validTo }) =>
-        endOf({ beginMs: Date.parse(validFrom), endMs: Date.parse(validTo) }),
-      )
-      .sort((a, b) => a.endMs - b.endMs);
-  const what = 'certificate';
-  const own = { what, path: paths.certificate, ...(ends(chain)[0] ?? never) } as const;
-  if (paths.authority === paths.certificate) return [own];
-  return [
-    own,
-    // The file can also contain a renewed CA certificate, so use the latest expiry.
-    { what, path: paths.authority, ...(ends(above).at(-1) ?? never) },
-    ...revocationTimes(authority).map((times) => ({
-      ...({ what: 'revocation list', path: paths.authority } as const),
-      ...endOf(times),
-    })),
-  ];
-}
-
-const never: End = { endMs: Number.POSITIVE_INFINITY, warnMs: Number.POSITIVE_INFINITY };
 
 function isSame(one: Certificates, other: Certificates): boolean {
   return (
@@ -266,35 +165,10 @@ function check(certificates: Certificates, paths: CertificatePaths, use: Certifi
 const serverUsage = '1.3.6.1.5.5.7.3.1';
 const clientUsage = '1.3.6.1.5.5.7.3.2';
 
-function hasSigned(authority: X509Certificate, other: X509Certificate): boolean {
-  if (authority.fingerprint256 === other.fingerprint256) return true;
-  return other.checkIssued(authority) && other.verify(authority.publicKey);
-}
-
-function parsed(bytes: Buffer, path: string): X509Certificate[] {
-  const texts = bytes.toString('latin1').match(pem) ?? [];
-  if (texts.length === 0) throw rejected(`${path} has no certificate in PEM`);
-  try {
-    return texts.map((text) => new X509Certificate(text));
-  } catch (error) {
-    throw rejected(`${path} has a certificate that cannot be read: ${textOf(error)}`, error);
-  }
-}
-
-const pem = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
-
 function keyOf(bytes: Buffer, path: string): KeyObject {
   try {
     return createPrivateKey(bytes);
   } catch (error) {
     throw rejected(`${path} must have a private key in PEM format without a passphrase`, error);
   }
-}
-
-function rejected(message: string, cause?: unknown): StartError {
-  return new StartError('CERTIFICATES', message, { cause });
-}
-
-function textOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

@@ -1,5 +1,4 @@
-import type { Fifo } from '@tuplet/proto';
-import { hash64, ProblemError, type Writer } from '@tuplet/proto';
+import { type Fifo, hash64, ProblemError, type Writer } from '@tuplet/proto';
 import type { LogIndex, Term, TimestampMs } from '../../../base/ids.ts';
 import { decodeMessage, encodeMessage } from '../../../base/wire-fields.ts';
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';

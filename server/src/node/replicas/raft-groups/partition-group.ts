@@ -13,14 +13,9 @@ import type {
   TimestampMs,
   TupleId,
 } from '../../../base/ids.ts';
-import {
-  callEntryBytesMax,
-  logPayloadBytesMax,
-  reservesMax,
-  turnSliceMs,
-} from '../../../base/limits.ts';
+import { callEntryBytesMax, logPayloadBytesMax, turnSliceMs } from '../../../base/limits.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
-import { cutText } from '../../../core/cluster/cut-text.ts';
+import { cutText } from '../../../core/cluster/describe-cut.ts';
 import { rejectCall } from '../../../core/partition/apply.ts';
 import type { Outcome } from '../../../core/partition/outcome.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
@@ -28,6 +23,7 @@ import { SnapshotCut } from '../../../core/partition/snapshot/snapshot.ts';
 import { stateHashOf } from '../../../core/partition/snapshot/state-hash.ts';
 import { canCut } from '../../../core/partition/splits/blockers.ts';
 import { noRow } from '../../../core/partition/store/rows.ts';
+import { reservesMax } from '../../../core/partition-leader/context/pipeline-depths.ts';
 import type { LeaderPorts, MapInfo } from '../../../core/partition-leader/context/ports.ts';
 import { Leader } from '../../../core/partition-leader/leader.ts';
 import { votersOf } from '../../../core/raft/configuration.ts';
@@ -38,14 +34,15 @@ import type {
   FromLeader,
   ToLeader,
 } from '../../../schema/gen/coordination.ts';
-import type {
-  CloseCommand,
-  Command,
-  LeadCommand,
-  MergeCommand,
-  SplitCommand,
+import {
+  type CloseCommand,
+  type Command,
+  type LeadCommand,
+  type MergeCommand,
+  readEntry,
+  type SplitCommand,
+  writeEntry,
 } from '../../../schema/gen/log.ts';
-import { readEntry, writeEntry } from '../../../schema/gen/log.ts';
 import { rejected } from '../../../schema/rejections.ts';
 import type { FullNode } from '../capacity/full-disk-or-memory.ts';
 import { Proposed, type Quotas } from '../capacity/space-quotas.ts';

@@ -8,7 +8,7 @@ import { assert, type BugListener, present, rethrow } from '../../../base/assert
 import type { Clock, Disk } from '../../../base/environment.ts';
 import { FormatError } from '../../../base/format-error.ts';
 import type { GroupId, LogIndex, PartitionId } from '../../../base/ids.ts';
-import { type StateLimits, snapshotTailShare, turnSliceMs } from '../../../base/limits.ts';
+import { type StateLimits, turnSliceMs } from '../../../base/limits.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { mapGroup } from '../../../core/cluster/placement-table.ts';
@@ -40,6 +40,7 @@ import { Slice } from '../context/turn-slice.ts';
 import { applyOrStop } from '../raft-groups/failed-entries.ts';
 import { type GroupPast, noPast } from '../raft-groups/group.ts';
 import type { ReplicaStart } from '../raft-groups/replica.ts';
+import { snapshotTailShare } from '../snapshots/snapshotter.ts';
 import { findSkips, needsHost } from './peek-entries.ts';
 
 /** An open data folder. */

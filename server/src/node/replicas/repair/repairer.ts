@@ -6,7 +6,7 @@ import { manyMax } from '@tuplet/proto';
 import type { Clock } from '../../../base/environment.ts';
 import { placeAt } from '../../../base/file-address.ts';
 import type { PartitionId, TupleId } from '../../../base/ids.ts';
-import { largeMemoryBytesMax, tickMs } from '../../../base/limits.ts';
+import { tickMs } from '../../../base/limits.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import { votersOf } from '../../../core/raft/configuration.ts';
 import type { Copy } from '../../../schema/gen/coordination.ts';
@@ -16,6 +16,7 @@ import type { HostLife } from '../context/host-life.ts';
 import type { HostOptions } from '../context/host-options.ts';
 import type { Groups } from '../raft-groups/groups.ts';
 import type { PartitionGroup } from '../raft-groups/partition-group.ts';
+import { largeMemoryBytesMax } from '../spill/spiller.ts';
 import { copyOf, isCopyOf, type Spilled, spilledIn } from './file-records.ts';
 
 /** Size of the copies in one answer, in bytes. Calls between the two nodes wait behind it. */

@@ -1,8 +1,7 @@
 import { assert } from '../../../base/assert.ts';
-import type { Cancel, Clock } from '../../../base/environment.ts';
-import { DiskError } from '../../../base/environment.ts';
+import { type Cancel, type Clock, DiskError } from '../../../base/environment.ts';
 import type { GroupId } from '../../../base/ids.ts';
-import { logSegmentBytes, snapshotTailShare, tickMs } from '../../../base/limits.ts';
+import { tickMs } from '../../../base/limits.ts';
 import { encodeConfiguration } from '../../../core/raft/configuration-codec.ts';
 import { type Entry, entriesBytes, noBytes } from '../../../core/raft/message.ts';
 import { LevelTooLow } from '../../../schema/levels.ts';
@@ -11,6 +10,7 @@ import type { NamedFiles } from '../../storage/file-store.ts';
 import type { OpenSnapshot } from '../../storage/open-snapshot.ts';
 import type { SnapshotWriter } from '../../storage/snapshot-writer.ts';
 import type { Storage } from '../../storage/storage.ts';
+import { logSegmentBytes } from '../../storage/write-ahead-log.ts';
 import type { HostLife } from '../context/host-life.ts';
 import type { HostOptions } from '../context/host-options.ts';
 import type { GroupCut } from '../raft-groups/group.ts';
@@ -18,6 +18,10 @@ import type { AnyGroup, Groups } from '../raft-groups/groups.ts';
 import { tailEntryBytes } from '../raft-groups/replica.ts';
 import type { Eraser } from '../spill/erase-deleted-data.ts';
 
+/**
+ * After a large snapshot, the next one is written when the entries are this many times its size.
+ */
+export const snapshotTailShare = 2;
 /**
  * Memory for the entries of all groups since their last snapshots, in bytes, including overhead.
  * Above this, the group with the most entries writes a snapshot. A restart loads all these entries

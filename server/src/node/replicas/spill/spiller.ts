@@ -5,7 +5,6 @@
 import { type Clock, DiskError } from '../../../base/environment.ts';
 import type { FileAddress } from '../../../base/file-address.ts';
 import type { PartitionId } from '../../../base/ids.ts';
-import { largeMemoryBytesMax } from '../../../base/limits.ts';
 import type { SpaceHistory } from '../../../core/partition/history/space-history.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import type { Row } from '../../../core/partition/store/rows.ts';
@@ -20,6 +19,11 @@ import type { PartitionGroup } from '../raft-groups/partition-group.ts';
 import type { Eraser } from './erase-deleted-data.ts';
 import { fullestHistory, spillBlocks } from './history-spiller.ts';
 
+/**
+ * Large tuples can use this much of a node's memory, in bytes, or a sixteenth of its limit if that is
+ * less. Above this, the oldest move to files. So jobs that are taken soon never reach a file.
+ */
+export const largeMemoryBytesMax: number = 64 * 1_048_576;
 /**
  * How often the node looks for work, in ms. Under load, it also looks after `scanBytes` of entries.
  */

@@ -1,7 +1,13 @@
 import { encodeTemplate, type MatcherSpec } from '@tuplet/proto';
 import test from 'ava';
-import type { LogIndex, PartitionId, SpaceId, TupleId } from '../../../../base/ids.ts';
-import { counterOf, idIn } from '../../../../base/ids.ts';
+import {
+  counterOf,
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type SpaceId,
+  type TupleId,
+} from '../../../../base/ids.ts';
 import { waitRequest } from '../../../partition/test/testing-driver.ts';
 import { writeTuple } from '../../../partition/tuples/write.ts';
 import {

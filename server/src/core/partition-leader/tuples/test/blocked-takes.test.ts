@@ -1,7 +1,7 @@
 import test from 'ava';
 import type { TupleId } from '../../../../base/ids.ts';
 import { rowBytes } from '../../search/comparison-costs.ts';
-import type { Queues } from '../../search/queues/queues.ts';
+import type { Queues } from '../../search/job-queues/queues.ts';
 import {
   any,
   newGroup,

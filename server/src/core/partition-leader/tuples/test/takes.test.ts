@@ -1,7 +1,7 @@
 import { decodeTuple } from '@tuplet/proto';
 import test from 'ava';
 import type { CallId, Term } from '../../../../base/ids.ts';
-import { idleTimestampMs, limits } from '../../../../base/limits.ts';
+import { limits } from '../../../../base/limits.ts';
 import type { SessionOperation } from '../../../../schema/gen/log.ts';
 import { deletion, incrementing } from '../../../partition/test/testing-changes.ts';
 import {
@@ -24,6 +24,9 @@ import {
   withSession,
   write,
 } from '../../test/testing-bed.ts';
+
+/** An idle partition logs its clock this often. */
+const hourMs = 3_600_000;
 
 const job = template('job', any);
 
@@ -791,7 +794,7 @@ test('an idle partition logs its clock, so that a restart does not take it for a
   put(group, newTuple('job', 1));
   group.pass(limits.eventAgeMs);
   group.settle();
-  group.pass(idleTimestampMs);
+  group.pass(hourMs);
   t.deepEqual(group.proposed, [{ kind: 'expire', tuples: [] }]);
 });
 

@@ -4,13 +4,13 @@ import type { LogIndex, Slot, SpaceId, TimestampMs, TupleId } from '../../../../
 import type { TupleState } from '../../../../schema/gen/results.ts';
 import type { TupleColumns } from '../../store/rows.ts';
 import { TupleStore } from '../../store/tuple-store.ts';
-import type { LoggedEventKind } from '../event-codec.ts';
 import {
   decodeEvent,
   dueAt,
   type EventMore,
   eventBytes,
   eventHeadBytes,
+  type LoggedEventKind,
   loggedEventKinds,
   placeOf,
   putEvent,

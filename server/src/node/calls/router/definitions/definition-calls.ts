@@ -24,7 +24,7 @@ import type { Call, CallPorts } from '../context/call.ts';
 import { RepeatableCall } from '../context/repeatable-call.ts';
 import type { Answer, DefineRequest, GetRequest } from '../context/request.ts';
 import type { RoutedSpace } from '../context/routing.ts';
-import { SearchCall } from '../reads/read-calls.ts';
+import { SearchCall } from '../reads/search-call.ts';
 import type { TransactionRead } from '../reads/transaction-read.ts';
 
 /** Sends a definition to the partitions of its tags, or without one lists those of some partitions. */

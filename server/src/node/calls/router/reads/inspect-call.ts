@@ -12,7 +12,7 @@ import type {
 import type { Call, CallPorts } from '../context/call.ts';
 import type { Answer } from '../context/request.ts';
 import type { RoutedSpace } from '../context/routing.ts';
-import { SearchCall } from './read-calls.ts';
+import { SearchCall } from './search-call.ts';
 
 export function inspectCall(
   ports: CallPorts,

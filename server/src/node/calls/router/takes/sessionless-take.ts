@@ -1,6 +1,5 @@
 import type { CallId, SpaceId, TupleId } from '../../../../base/ids.ts';
-import type { Failure } from '../../../../schema/failure.ts';
-import { handedInPart, isFailure } from '../../../../schema/failure.ts';
+import { type Failure, handedInPart, isFailure } from '../../../../schema/failure.ts';
 import type { Call, CallPorts } from '../context/call.ts';
 import type { Answer, Delivery, Request, TakeRequest } from '../context/request.ts';
 import type { NodeSessions, OwnOperation } from '../sessions/node-sessions.ts';

@@ -6,7 +6,7 @@ import type { FromLeader, ToLeader, Validate } from '../../../../schema/gen/coor
 import type { ReadId } from '../../../../schema/gen/log.ts';
 import type { CallPorts } from '../context/call.ts';
 import type { Answer } from '../context/request.ts';
-import { SearchCall } from '../reads/read-calls.ts';
+import { SearchCall } from '../reads/search-call.ts';
 
 const unchanged: Answer = { kind: 'committed' };
 const lastRun: Failure = {

@@ -1,8 +1,7 @@
 import test from 'ava';
 import { HandClock } from '../../../../../test/router/bench.ts';
 import type { LogIndex, PartitionId } from '../../../../base/ids.ts';
-import type { IndexAnswer } from '../replica-ages.ts';
-import { ReplicaAges } from '../replica-ages.ts';
+import { type IndexAnswer, ReplicaAges } from '../replica-ages.ts';
 
 const p1 = 1 as PartitionId;
 

@@ -3,7 +3,8 @@ import { appendFileSync, copyFileSync, readFileSync, writeFileSync } from 'node:
 import { join } from 'node:path';
 import test from 'ava';
 import { Authority, type CertificateOptions } from '../../../../../test/transport/authority.ts';
-import { type CertificatePaths, certificatesFrom } from '../certificate-files.ts';
+import { certificatesFrom } from '../certificate-files.ts';
+import type { CertificatePaths } from '../parse-certificates.ts';
 
 const ignored = (): void => undefined;
 

@@ -7,12 +7,13 @@ import type { SimDisk } from '../../../../../sim/disk.ts';
 import { defaultSpace, HostWorld } from '../../../../../sim/host-world.ts';
 import { present } from '../../../../base/assert.ts';
 import type { PartitionId, Sequence, SpaceId, TupleId } from '../../../../base/ids.ts';
-import { idleTimestampMs } from '../../../../base/limits.ts';
 import { plainDefinition } from '../../../../core/partition/grid/definition.ts';
 import { jobTestOf, withoutMatches } from '../../../../core/partition/history/block-search.ts';
 import { deletion, numbered, putting } from '../../../../core/partition/test/testing-changes.ts';
 import type { HostOptions } from '../../context/host-options.ts';
 
+/** An idle partition logs its clock this often. */
+const hourMs = 3_600_000;
 const p1 = 1 as PartitionId;
 const eraseMs = 60_000;
 const eventsMs = 10_000;
@@ -75,7 +76,7 @@ test('a node with nothing to erase rewrites nothing, although it logs its clock 
   await world.time.run(boundMs);
   const state = (): unknown => [host.stats().snapshots, world.disk.files()];
   const [before, frame] = [state(), host.logFrame];
-  await world.time.run(idleTimestampMs + 2 * eraseMs);
+  await world.time.run(hourMs + 2 * eraseMs);
   t.notDeepEqual(host.logFrame, frame);
   t.deepEqual(state(), before);
 });

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { entryOf, markOf } from '../../../../sim/disk-world.ts';
 import type { GroupId } from '../../../base/ids.ts';
-import { halvesOf, writeBytes } from '../recorder.ts';
+import { halvesOf, writeBytes } from '../frame-recorder.ts';
 
 const group = 1 as GroupId;
 const hardState = { term: 7, vote: 2, commit: 8 };

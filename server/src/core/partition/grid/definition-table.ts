@@ -4,19 +4,18 @@
  * everything else.
  */
 
-import type { Meter } from '@tuplet/proto';
 import {
   decodeValue,
   FieldOffsets,
   identityOfValue,
   KeyHasher,
   keyOf,
+  type Meter,
   NumberMap,
   type Value,
 } from '@tuplet/proto';
 import type { LogIndex, SpaceId } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
-import { definitionsBytesMax } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
 import type { Definition, Limit } from '../../../schema/gen/log.ts';
 import type { DefinitionItem, TakesUntil } from '../../../schema/gen/snapshot.ts';
@@ -28,8 +27,13 @@ import { definitionBytes, isPlain, keyHasher, needsQueue } from './definition.ts
 import { NamedFields } from './fields.ts';
 import { allKeys, RecentTakes, withoutTake, withTake } from './recent-takes.ts';
 import { SpaceTagMap } from './space-tag-map.ts';
-import type { KeyParts } from './unique-keys.ts';
-import { UniqueKeys } from './unique-keys.ts';
+import { type KeyParts, UniqueKeys } from './unique-keys.ts';
+
+/**
+ * Maximum size of the definitions of a space in one partition, in bytes: about 250 usual ones. Replicas must
+ * agree on it.
+ */
+export const definitionsBytesMax = 262_144;
 
 type DefinitionParts = KeyParts & { readonly limits: StateLimits };
 

@@ -7,9 +7,9 @@ import type { Session } from '../connection/client-command.ts';
 import { redefine } from '../language/definitions.ts';
 import { parseTuple } from '../language/parse.ts';
 import { say } from '../terminal/terminal.ts';
-import { accessWith, type Change, changesOf, problemsIn } from './changes.ts';
 import type { Item, SpaceEntry } from './cluster-file.ts';
 import { type Content, contentOf, fileOf, yamlOf } from './content.ts';
+import { accessWith, type Change, changesOf, problemsIn } from './find-changes.ts';
 
 /** Prints the spaces, roles and users of the cluster as a file. */
 export async function showCluster(session: Session): Promise<void> {

@@ -1,23 +1,13 @@
-/** Reads and counts in one or more partitions, and decides when their answers are complete. */
+/** Reads in one or more partitions, and decides when their answers are complete. */
 
-import {
-  encodeValue,
-  FieldOffsets,
-  locate,
-  located,
-  manyMax,
-  noMeter,
-  StoredTag,
-} from '@tuplet/proto';
-import { ExactSum } from '../../../../base/exact-sum.ts';
+import { FieldOffsets, locate, located, manyMax, noMeter, StoredTag } from '@tuplet/proto';
 import type { CallId, PartitionId, TupleId } from '../../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../../base/limits.ts';
 import { contentBytes } from '../../../../core/partition/jobs/describe-tuples.ts';
 import { comparePositions, noKey, sortKey } from '../../../../core/partition/store/field-order.ts';
 import { ageOf, compareAges } from '../../../../core/partition/tuples/write.ts';
-import { aborted, noLeader, outcomeUnknown, tooManyMatches } from '../../../../schema/failure.ts';
+import { tooManyMatches } from '../../../../schema/failure.ts';
 import type {
-  Count,
   Found,
   FromLeader,
   Position,
@@ -29,61 +19,11 @@ import type { StoredTuple } from '../../../../schema/gen/results.ts';
 import type { CallPorts } from '../context/call.ts';
 import { compareRanks } from '../context/compare-ranks.ts';
 import { encodePageCursor } from '../context/cursors.ts';
-import { RepeatableCall } from '../context/repeatable-call.ts';
-import type { Answer, PartitionSearch, ReadRequest, States } from '../context/request.ts';
+import type { Answer, ReadRequest, States } from '../context/request.ts';
+import { SearchCall } from './search-call.ts';
 import type { TransactionRead } from './transaction-read.ts';
 
 const offsets = new FieldOffsets();
-
-/** A call that changes nothing, so it does not matter whether an earlier leader has executed it. */
-export abstract class SearchCall extends RepeatableCall {
-  /** Set if the call belongs to a transaction. It then needs the answers of all its partitions. */
-  protected readonly transaction: TransactionRead | undefined;
-
-  constructor(
-    ports: CallPorts,
-    number: CallId,
-    partitions: Iterable<PartitionId>,
-    transaction?: TransactionRead,
-  ) {
-    super(ports, number, partitions);
-    this.transaction = transaction;
-  }
-
-  override receive(message: FromLeader): void {
-    const isAnswer = message.kind === 'found' || message.kind === 'counted';
-    if (isAnswer && this.open.has(message.partition)) this.transaction?.add(message);
-    super.receive(message);
-  }
-
-  /** The matches of the other partitions are only a part, so they must not be returned. */
-  override giveUp(): void {
-    for (const [partition, asked] of this.open) {
-      this.end(asked === undefined ? noLeader(partition) : outcomeUnknown(partition));
-      return;
-    }
-  }
-
-  /** An error is the only answer to a count or a get that cannot be mistaken for a result. */
-  abort(): void {
-    this.end(aborted);
-  }
-
-  /** Ends the searches and waits that this call may have left in partitions. */
-  abandon(): void {
-    for (const partition of this.open.keys()) this.cancelIn(partition);
-  }
-
-  protected override end(answer: Answer): void {
-    this.abandon();
-    super.end(this.transaction?.finish(this.ports, this.number, answer) ?? answer);
-  }
-
-  protected cancelIn(partition: PartitionId): void {
-    if (this.open.get(partition) !== undefined)
-      this.ports.send(partition, { kind: 'cancel-read', call: this.number });
-  }
-}
 
 /**
  * A read from one partition, or from all partitions that can contain a match. "Nothing found" needs an answer from
@@ -248,49 +188,5 @@ export class ReadCall extends SearchCall {
     return tuples.length === max && max <= manyMax
       ? found
       : tooManyMatches(Math.min(tuples.length, manyMax));
-  }
-}
-
-/**
- * Counts the matches in one partition, or in all partitions that can contain a match. Outside
- * a transaction, each partition counts at a different time.
- */
-export class CountCall extends SearchCall {
-  readonly #request: Omit<Count, 'kind' | 'call'>;
-  readonly #searches: PartitionSearch[] = [];
-  #count = 0;
-  readonly #sum = new ExactSum();
-
-  constructor(
-    ports: CallPorts,
-    number: CallId,
-    partitions: readonly PartitionId[],
-    request: Omit<Count, 'kind' | 'call'>,
-    transaction?: TransactionRead,
-  ) {
-    super(ports, number, partitions, transaction);
-    this.#request = request;
-  }
-
-  protected override messageTo(partition: PartitionId, call: CallId): ToLeader {
-    return {
-      kind: 'count',
-      call,
-      ...this.#request,
-      transaction: this.transaction?.readingIn(partition),
-    };
-  }
-
-  protected override gather(message: FromLeader): Answer | undefined {
-    if (message.kind !== 'counted') return undefined;
-    const { partition, count, plan, sum } = message;
-    this.#count += count;
-    if (sum !== undefined) {
-      this.#sum.addPart(sum);
-      return { kind: 'aggregated', value: encodeValue(this.#sum.value) };
-    }
-    if (this.#request.explains !== true) return { kind: 'counted', count: this.#count };
-    if (plan !== undefined) this.#searches.push({ partition, matches: count, ...plan });
-    return { kind: 'counted', count: this.#count, searches: this.#searches };
   }
 }

@@ -1,6 +1,6 @@
 import { tmpdir } from 'node:os';
 import test from 'ava';
-import { diskBytesOf, smallDiskWarning } from '../disk-size.ts';
+import { diskBytesOf, smallDiskWarning } from '../disk-size-warning.ts';
 
 const partitions = 16;
 const eventBytes = 8_388_608;

@@ -4,7 +4,7 @@ import type { TupleId } from '../../../../base/ids.ts';
 import type { Share } from '../../../../schema/gen/coordination.ts';
 import type { Definition, Limit } from '../../../../schema/gen/log.ts';
 import { isLimit } from '../../../partition/grid/definition.ts';
-import type { Defined } from '../../../partition/grid/definitions.ts';
+import type { Defined } from '../../../partition/grid/definition-table.ts';
 import { allKeys } from '../../../partition/grid/recent-takes.ts';
 import { priorityOf, weightKeyOf } from '../../../partition/jobs/wait-requests.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';

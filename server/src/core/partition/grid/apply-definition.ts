@@ -10,7 +10,7 @@ import type { DefineCommand, Definition } from '../../../schema/gen/log.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import type { ContentObserver } from '../store/tuple-store.ts';
 import { areEqual, hasKeyOf } from './definition.ts';
-import type { GridParts } from './definitions.ts';
+import type { GridParts } from './definition-table.ts';
 import { isWidening, NamedFields } from './fields.ts';
 import { SpaceTagMap } from './space-tag-map.ts';
 import { UniqueKeys } from './unique-keys.ts';

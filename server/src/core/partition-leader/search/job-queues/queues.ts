@@ -9,7 +9,7 @@ import { DeadlineHeap } from '../../../../base/deadline-heap.ts';
 import type { SpaceId, TimestampMs, TupleId } from '../../../../base/ids.ts';
 import type { StateLimits } from '../../../../base/limits.ts';
 import { holdsBack, isLimit } from '../../../partition/grid/definition.ts';
-import type { Defined } from '../../../partition/grid/definitions.ts';
+import type { Defined } from '../../../partition/grid/definition-table.ts';
 import { SpaceTagMap } from '../../../partition/grid/space-tag-map.ts';
 import type { ComparisonMeter } from '../../../partition/store/comparison-meter.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
@@ -20,8 +20,7 @@ import type { TupleMatcher } from '../tuple-matcher.ts';
 import { JobColumns, type Status } from './job-columns.ts';
 import { type Key, noShare, Queue, type QueueHost } from './queue.ts';
 import { QueueIndex } from './queue-index.ts';
-import type { DefinitionSource } from './queued-definitions.ts';
-import { QueuedDefinitions } from './queued-definitions.ts';
+import { type DefinitionSource, QueuedDefinitions } from './queued-definitions.ts';
 import { TemplateIndex } from './template-index.ts';
 
 /**

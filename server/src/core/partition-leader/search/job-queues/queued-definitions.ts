@@ -6,7 +6,7 @@ import type { Definition } from '../../../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../../../schema/gen/map.ts';
 import { routingOf } from '../../../cluster/space-checks.ts';
 import { needsQueue, plainDefinition } from '../../../partition/grid/definition.ts';
-import { type Defined, newDefined } from '../../../partition/grid/definitions.ts';
+import { type Defined, newDefined } from '../../../partition/grid/definition-table.ts';
 import { RecentTakes } from '../../../partition/grid/recent-takes.ts';
 import type { PartitionState } from '../../../partition/partition-state.ts';
 

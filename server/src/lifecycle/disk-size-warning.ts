@@ -1,6 +1,6 @@
 /** Warns at startup if the disk is too small for the events of its partitions. */
 import { statfsSync } from 'node:fs';
-import { logSegmentBytes } from '../../base/limits.ts';
+import { logSegmentBytes } from '../node/storage/write-ahead-log.ts';
 
 /** Disk space that a node without data needs: three log segments, and a reserve for snapshots. */
 const emptyBytes = 3 * logSegmentBytes + 8 * 1_024 * 1_024;
