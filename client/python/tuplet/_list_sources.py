@@ -7,10 +7,15 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import reduce
 from itertools import product
 from operator import getitem
-from typing import Any
+from typing import Any, TypeVar
 
 Path = tuple[Any, ...]
 """The keys and indexes that lead to a value in an output."""
+
+_Answer = TypeVar("_Answer")
+
+_Leaf = tuple[str, Any]
+"""A plain value inside an element, with its path."""
 
 _Unpaired = dict[int, dict[str, Any]]
 """The elements without a partner: by position, their plain values by path."""
@@ -34,9 +39,11 @@ def sources_of(
     inputs, outputs = ({at: dict(_leaves(x)) for at, x in enumerate(y)} for y in (stored, output))
     known = {name for leaves in outputs.values() for name in leaves}
     has_unknown = any(leaves.keys() - known for leaves in inputs.values())
-    sources = _paired_by_values(
-        dict(inputs), dict(outputs), lambda: not (has_unknown and probe.renumbers(stored, output, path))
-    )
+
+    def identifies(leaf: _Leaf) -> bool:
+        return not (has_unknown and probe.may_be_position(leaf, stored, path))
+
+    sources = _paired_by_values(dict(inputs), dict(outputs), identifies)
 
     def equal_leaves(pairs: dict[int, int]) -> int:
         return sum(len(outputs[at].items() & inputs[source].items()) for at, source in pairs.items())
@@ -73,31 +80,45 @@ class ListProbe:
         self._stored = stored
         self._validate = validate
         # Lists whose paths differ only in indexes share an answer, because each costs a validation.
-        self._answers: dict[tuple[str | None, ...], bool] = {}
+        self._answers: dict[tuple[str | None, ...], Any] = {}
 
     def keeps_order(self, stored: list[Any], output: list[Any], path: Path) -> bool:
-        """A sort undoes a rotation of its input."""
+        """Whether rotating the input rotates the output."""
+
+        def is_same(*elements: Any) -> bool:
+            given, expected, found = (dict(_leaves(each)) for each in elements)
+            # Defaults can be random, so only stored values are compared.
+            changed = (leaf for leaf in expected.items() - found.items() if leaf[0] in given)
+            return all(self.may_be_position(leaf, stored, path) for leaf in changed)
+
+        def ask() -> bool:
+            other = self._output_for(_rotated(stored), stored, path)
+            return other != output and all(map(is_same, _rotated(stored), _rotated(output), other))
+
         # Equal elements would show nothing, and a sort leaves them in order.
-        return _rotated(output) == output or self._once(
-            "keeps_order", path, lambda: self._output_for(_rotated(stored), stored, path) != output
-        )
+        return _rotated(output) == output or self._once("keeps_order", path, ask)
 
-    def renumbers(self, stored: list[Any], output: list[Any], path: Path) -> bool:
-        """Whether an element gets other values when it is alone, such as its position."""
+    def may_be_position(self, leaf: _Leaf, stored: list[Any], path: Path) -> bool:
+        """If so, two elements have the same value there when each is alone."""
 
-        def changes_alone(element: Any) -> bool:
-            return any(each not in output for each in self._output_for([element], stored, path))
+        def alone() -> list[dict[str, Any]]:
+            outputs = (self._output_for([each], stored, path) for each in (stored[0], stored[-1]))
+            return [dict(_leaves(output[0])) for output in outputs if output]
 
-        # At most one of two elements keeps its position.
-        return len(stored) > 1 and self._once(
-            "renumbers", path, lambda: changes_alone(stored[0]) or changes_alone(stored[-1])
-        )
+        if len(stored) < 2:
+            return False
+        name, value = leaf
+        ends = self._once("alone", path, alone)
+        if len(ends) < 2:
+            return isinstance(value, int)
+        return name in ends[0] and ends[0][name] == ends[1].get(name)
 
-    def _once(self, question: str, path: Path, ask: Callable[[], bool]) -> bool:
+    def _once(self, question: str, path: Path, ask: Callable[[], _Answer]) -> _Answer:
         name = (question, *(step if isinstance(step, str) else None for step in path))
         if name not in self._answers:
             self._answers[name] = ask()
-        return self._answers[name]
+        answer: _Answer = self._answers[name]
+        return answer
 
     def _output_for(self, other: list[Any], stored: list[Any], path: Path) -> Sequence[Any]:
         """Empty if a validator rejects the other list."""
@@ -120,7 +141,7 @@ def _replaced(value: Any, old: list[Any], new: list[Any]) -> Any:
 
 
 def _paired_by_values(
-    before: _Unpaired, after: _Unpaired, trusts_single_values: Callable[[], bool]
+    before: _Unpaired, after: _Unpaired, identifies: Callable[[_Leaf], bool]
 ) -> dict[int, int]:
     """The stored position for each position in the output."""
     sources: dict[int, int] = {}
@@ -133,10 +154,10 @@ def _paired_by_values(
     for source, at in _agreeing(before, after):
         pair(source, at)
     # The validator has changed a value of each remaining element.
-    if after and trusts_single_values():
-        unique_before = _unique_leaves(before)
-        for leaf, at in _unique_leaves(after).items():
-            pair(unique_before.get(leaf, -1), at)
+    unique_before = _unique_leaves(before)
+    for leaf, at in _unique_leaves(after).items():
+        if leaf in unique_before and identifies(leaf):
+            pair(unique_before[leaf], at)
     if len(before) == len(after) == 1:
         pair(min(before), min(after))
     return sources

@@ -1,9 +1,11 @@
 /** Finds out from which element of a list a schema has made each element of its output. */
+import { isDeepStrictEqual } from 'node:util';
 import { isDate } from 'node:util/types';
 import { isRecord } from './value.ts';
 
 /** The values inside an element that contain no others, by their paths. As text, so that 5 equals 5n. */
 type Leaves = ReadonlyMap<string, string>;
+type Leaf = readonly [path: string, text: string];
 /** The elements without a partner, by their positions. */
 type Unpaired = Map<number, Leaves>;
 
@@ -19,11 +21,12 @@ const shapePairsMax = 256;
 /** Marks an element that could not be matched to an input with unknown keys. Writing it back fails. */
 export const lostKey = '\0lost';
 
-/** What a schema does to a list. An answer can cost runs of the schema. */
+/** Finds out what a schema does to a list, by giving it other lists in its place. */
 export interface ListProbe {
-  keepsOrder(): boolean;
-  /** Whether an element gets other values when it is alone, such as its position. Then no single value identifies it. */
-  renumbers(): boolean;
+  /** Undefined if the schema rejects that list. */
+  outputFor(list: readonly unknown[]): readonly unknown[] | undefined;
+  /** Returns the earlier answer for a similar list, if there is one. */
+  once<Answer>(question: string, ask: () => Answer): Answer;
 }
 
 /** Returns the source of each element of the output. A schema can strip, add and change entries, and sort or filter the list. */
@@ -35,11 +38,8 @@ export function sourcesOf(
   const [inputs, outputs] = [input.map(leavesOf), output.map(leavesOf)];
   const known = new Set(outputs.flatMap((leaves) => [...leaves.keys()]));
   const hasUnknown = inputs.some((leaves) => [...leaves.keys()].some((path) => !known.has(path)));
-  const paired = pairedByValues(
-    new Map(inputs.entries()),
-    new Map(outputs.entries()),
-    () => !hasUnknown || !probe.renumbers(),
-  );
+  const identifies = (leaf: Leaf): boolean => !hasUnknown || !mayBePosition(leaf, input, probe);
+  const paired = pairedByValues(new Map(inputs.entries()), new Map(outputs.entries()), identifies);
   const equalLeaves = (sourceOf: (at: number) => number | undefined): number =>
     outputs.reduce((sum, leaves, at) => {
       const source = inputs[sourceOf(at) ?? -1];
@@ -56,12 +56,50 @@ export function sourcesOf(
     const kept = (seemsInOrder && outputs[at]) || known;
     return !used.has(at) && [...leaves.keys()].some((path) => path !== '' && !kept.has(path));
   });
-  if (seemsInOrder && (!canLose || probe.keepsOrder())) return input;
+  if (seemsInOrder && (!canLose || keepsOrder(input, output, probe))) return input;
   return output.map((each, at) => {
     const source = sources.get(at);
     if (source !== undefined) return input[source];
     return canLose ? lostSource(each) : undefined;
   });
+}
+
+/** Whether a value may come from the position of its element. Then two elements have the same one when each is alone. */
+function mayBePosition([path, text]: Leaf, input: readonly unknown[], probe: ListProbe): boolean {
+  if (input.length < 2) return false;
+  const [first, last] = probe.once('alone', () =>
+    [input[0], input.at(-1)].map((each) => probe.outputFor([each])?.map(leavesOf)[0]),
+  );
+  if (first === undefined || last === undefined) return Number.isInteger(Number(text));
+  return first.has(path) && first.get(path) === last.get(path);
+}
+
+/** Whether rotating the input rotates the output. Defaults can be random, so only stored values are compared. */
+function keepsOrder(
+  input: readonly unknown[],
+  output: readonly unknown[],
+  probe: ListProbe,
+): boolean {
+  // Equal elements would show nothing, and a sort leaves them in order.
+  if (isDeepStrictEqual(rotated(output), output)) return true;
+  return probe.once('keepsOrder', () => {
+    const other = probe.outputFor(rotated(input));
+    if (other === undefined) return true;
+    if (isDeepStrictEqual(other, output)) return false;
+    const [stored, found] = [rotated(input).map(leavesOf), other.map(leavesOf)];
+    return rotated(output).every((each, at) =>
+      [...leavesOf(each)].every(
+        ([path, text]) =>
+          !stored[at]?.has(path) ||
+          found[at]?.get(path) === text ||
+          mayBePosition([path, text], input, probe),
+      ),
+    );
+  });
+}
+
+function rotated(list: readonly unknown[]): unknown[] {
+  return [...list.slice(1), ...list.slice(0, 1)];
 }
 
 function lostSource(output: unknown): unknown {
@@ -77,7 +115,7 @@ function lostSource(output: unknown): unknown {
 function pairedByValues(
   before: Unpaired,
   after: Unpaired,
-  trustsSingleValues: () => boolean,
+  identifies: (leaf: Leaf) => boolean,
 ): ReadonlyMap<number, number> {
   const sources = new Map<number, number>();
   const pair = (from: number, to: number): void => {
@@ -88,8 +126,8 @@ function pairedByValues(
   };
   for (const [from, to] of agreeing(before, after)) pair(from, to);
   // The schema has changed a value of each remaining element.
-  if (after.size > 0 && trustsSingleValues())
-    for (const [from, to] of sharingUniqueLeaf(before, after)) pair(from, to);
+  for (const [from, to, leaf] of sharingUniqueLeaf(before, after))
+    if (identifies(leaf)) pair(from, to);
   if (before.size === 1 && after.size === 1)
     pair(Math.min(...before.keys()), Math.min(...after.keys()));
   return sources;
@@ -136,7 +174,7 @@ function byShape(elements: Unpaired): Shape[] {
 function* sharingUniqueLeaf(
   before: Unpaired,
   after: Unpaired,
-): Generator<readonly [number, number]> {
+): Generator<readonly [number, number, Leaf]> {
   const byLeaf = (elements: Unpaired) =>
     grouped(
       [...elements].flatMap(([at, leaves]) => [...leaves].map((leaf) => ({ at, leaf }))),
@@ -145,7 +183,7 @@ function* sharingUniqueLeaf(
   const inputs = byLeaf(before);
   for (const [name, [to, ...others]] of byLeaf(after)) {
     const [from, ...rivals] = inputs.get(name) ?? [];
-    if (from && to && others.length + rivals.length === 0) yield [from.at, to.at];
+    if (from && to && others.length + rivals.length === 0) yield [from.at, to.at, to.leaf];
   }
 }
 

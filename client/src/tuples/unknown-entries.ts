@@ -81,7 +81,7 @@ function merged(run: SchemaRun, added: Added): unknown {
     if (isDate(input) && isDate(output) && input.getTime() === output.getTime()) return input;
     if (Array.isArray(input) && Array.isArray(output)) {
       if (isDeepStrictEqual(input, output)) return input;
-      const sources = sourcesOf(input, output, probeOf(input, output, path));
+      const sources = sourcesOf(input, output, probeOf(input, path));
       return output.map((each, at) => copy(sources[at], each, [...path, at]));
     }
     if (!isRecord(input) || !isRecord(output)) return output;
@@ -95,38 +95,19 @@ function merged(run: SchemaRun, added: Added): unknown {
 }
 
 /** Lists whose paths differ only in indexes share their answers, because each one costs runs of the schema. */
-function listProbes(
-  run: SchemaRun,
-): (input: unknown[], output: unknown[], path: Path) => ListProbe {
-  const answers = new Map<string, boolean>();
-  return (input, output, path) => {
-    const once = (question: keyof ListProbe, ask: () => boolean): boolean => {
-      const name = [question, ...path.map((step) => (typeof step === 'number' ? '' : step))].join();
-      if (!answers.has(name)) answers.set(name, ask());
-      return answers.get(name) === true;
-    };
-    const outputFor = (list: unknown[]): unknown => {
+function listProbes(run: SchemaRun): (input: unknown[], path: Path) => ListProbe {
+  const answers = new Map<string, unknown>();
+  return (input, path) => ({
+    outputFor(list) {
       const copies = new Map<unknown, unknown>([[input, list.map((each) => withoutUnknown(each))]]);
       const other = run.repeat(withoutUnknown(run.input, copies));
-      return path.reduce((value, step) => (value as Entries | undefined)?.[step], other);
-    };
-    const changesAlone = (element: unknown): boolean => {
-      const alone = outputFor([element]);
-      if (!Array.isArray(alone) || alone.length === 0) return false;
-      return !output.some((each) => isDeepStrictEqual(each, alone[0]));
-    };
-    return {
-      // A sort undoes a rotation of its input. Equal elements would show nothing, and a sort leaves them in order.
-      keepsOrder: () =>
-        isDeepStrictEqual(rotated(output), output) ||
-        once('keepsOrder', () => !isDeepStrictEqual(outputFor(rotated(input)), output)),
-      // At most one of two elements keeps its position.
-      renumbers: () =>
-        input.length > 1 && once('renumbers', () => [input[0], input.at(-1)].some(changesAlone)),
-    };
-  };
-}
-
-function rotated(list: readonly unknown[]): unknown[] {
-  return [...list.slice(1), ...list.slice(0, 1)];
+      const found = path.reduce((value, step) => (value as Entries | undefined)?.[step], other);
+      return Array.isArray(found) ? found : undefined;
+    },
+    once<Answer>(question: string, ask: () => Answer): Answer {
+      const name = [question, ...path.map((step) => (typeof step === 'number' ? '' : step))].join();
+      if (!answers.has(name)) answers.set(name, ask());
+      return answers.get(name) as Answer;
+    },
+  });
 }

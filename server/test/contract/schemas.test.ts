@@ -348,6 +348,15 @@ const lists = {
     [{ to: 'Ann' }],
     [undefined, 'bob', 'cy'],
   ],
+  'sorted with ties and renumbered': [
+    z
+      .array(z.object({ id: z.string(), rank: z.int(), at: z.int() }))
+      .transform((all) => all.toSorted((one, other) => one.rank - other.rank))
+      .transform((all) => all.map((line, at) => ({ ...line, at }))),
+    [...'abc'].map((id, at) => ({ id, rank: id === 'b' ? 1 : 0, at, by: id })),
+    [],
+    ['a', 'c', 'b'],
+  ],
   'filtered by a value with a default': [
     amounts.transform((all) => all.filter(({ n }) => n > 0)),
     [
@@ -440,6 +449,8 @@ testWithSpace(
   async (t, space) => {
     const lines = z
       .array(z.object({ to: z.string().toLowerCase(), at: z.int() }))
+      // This also rejects each element alone.
+      .min(2)
       .transform((all) => all.toSorted(byRecipient).map((line, at) => ({ ...line, at })));
     const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
     await space.put(['cart', 1, ['BOB', 'ANN'].map((to, at) => ({ to, at, by: to }))]);
