@@ -3,6 +3,7 @@
 import type { PartitionId, SpaceId } from '../../../base/ids.ts';
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
+import { noRow } from '../../../core/partition/store/rows.ts';
 import type { TupleUse } from '../../../core/partition/store/tuple-store.ts';
 import {
   type Growth as ChangeGrowth,
@@ -113,12 +114,12 @@ export class Quotas {
   }
 
   /** Call it when a local leader proposes an entry, if any space has quotas. */
-  proposes(to: Proposed, command: Command): void {
+  proposes(to: Proposed, command: Command, state: PartitionState): void {
     const space = spaceOf(command);
     const quotas = space === undefined ? undefined : this.#options.cluster.quotas.get(space);
-    const growth = quotas === undefined ? undefined : growthOf(command);
+    const growth = quotas === undefined ? undefined : growthOf(command, state);
     if (space === undefined || quotas === undefined || growth === undefined) return;
-    to.add(space, growth);
+    to.add(space, command, growth);
     this.#wrote(space, quotas, growth.writes);
   }
 
@@ -244,12 +245,15 @@ export class Quotas {
 export class Proposed {
   /** `tuples` and `bytes`: of entries in flight. `writes`: since the last report. */
   readonly #spaces = new Map<SpaceId, { -readonly [Each in keyof Growth]: number }>();
+  readonly #inFlight = new WeakMap<Command, Growth>();
 
   of(space: SpaceId): TupleUse {
     return this.#spaces.get(space) ?? nothing;
   }
 
-  add(space: SpaceId, { tuples, bytes, writes }: Growth): void {
+  add(space: SpaceId, command: Command, growth: Growth): void {
+    const { tuples, bytes, writes } = growth;
+    this.#inFlight.set(command, growth);
     const sum = this.#spaces.get(space) ?? { ...nothing };
     this.#spaces.set(space, sum);
     sum.tuples += tuples;
@@ -261,9 +265,9 @@ export class Proposed {
   applied(command: Command): void {
     const space = spaceOf(command);
     const sum = space === undefined ? undefined : this.#spaces.get(space);
-    const growth = sum === undefined ? undefined : growthOf(command);
+    const growth = this.#inFlight.get(command);
     if (sum === undefined || growth === undefined) return;
-    // The space may have had no quota when the entry was proposed.
+    // The quota may have been removed and set again meanwhile.
     sum.tuples = Math.max(0, sum.tuples - growth.tuples);
     sum.bytes = Math.max(0, sum.bytes - growth.bytes);
   }
@@ -297,8 +301,8 @@ function useIn({ state, proposed }: QuotaGroup, id: SpaceId): TupleUse {
   return { tuples: kept.tuples + tuples, bytes: kept.bytes + bytes };
 }
 
-/** The growth of a space through an entry in flight. One that changes stored tuples counts as if they did not grow. */
-function growthOf(command: Command): Growth | undefined {
+/** The growth of a space through an entry in flight. What it frees counts only when it is applied. */
+function growthOf(command: Command, { tuples: store }: PartitionState): Growth | undefined {
   if (command.kind === 'write') {
     const { tuples } = command;
     return { tuples: tuples.length, bytes: sizeOf(tuples), writes: tuples.length };
@@ -307,9 +311,17 @@ function growthOf(command: Command): Growth | undefined {
   const { changes, locked } = command.part;
   const tuples = changes.flatMap(({ action }) => ('tuple' in action ? action.tuple : []));
   if (tuples[0]?.original !== undefined) return undefined;
-  const added = tuples.slice(locked.length);
-  const guarded = changes.filter(({ action }) => 'template' in action);
-  return { tuples: added.length, bytes: sizeOf(added), writes: tuples.length + guarded.length };
+  const guarded = changes.filter(({ action }) => 'template' in action).length;
+  const continued = changes.flatMap(({ action }) =>
+    action.kind === 'claim' && action.step !== undefined ? action.claim.tuple : [],
+  );
+  const rows = locked.filter((id) => !continued.includes(id)).map((id) => store.rowOf(id));
+  const bytes = rows.reduce((sum, row) => sum + (row === noRow ? 0 : store.rows.size(row)), 0);
+  return {
+    tuples: Math.max(0, tuples.length - Math.max(0, rows.length - guarded)),
+    bytes: Math.max(0, sizeOf(tuples) - bytes),
+    writes: tuples.length + guarded,
+  };
 }
 
 /** The space in which a command writes tuples. */

@@ -709,7 +709,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
         const logged = this.#log(command, settle);
         if (map.quotas.size === 0) return;
         this.proposed ??= new Proposed();
-        this.#hooks.quotas?.proposes(this.proposed, logged);
+        this.#hooks.quotas?.proposes(this.proposed, logged, this.#state);
       },
       merge: (command) => this.#beginChange(command, this.#nowMs),
       // A partition can also have more tuples than it can address.
