@@ -184,3 +184,10 @@ function keyExists(tag: string, key: string, state: string): string {
     ? `${exists} in a dead job; redrive that job, or delete it first`
     : `${exists}; to replace its tuple, use put, or tx.put in a transaction`;
 }
+
+/** With these reasons, a partition rejects a change until there is room. */
+export const fullReasons: ReadonlySet<ErrorReason> = new Set([
+  'SPACE_FULL',
+  'DISK_FULL',
+  'MEMORY_FULL',
+]);

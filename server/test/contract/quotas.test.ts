@@ -239,6 +239,29 @@ test('a worker drains a full space, although its jobs share a limit [10.4]', asy
   t.is(await space.count(undefined), 0);
 });
 
+test('a worker drains a full space, although each page writes its next page last [10.4]', async (t) => {
+  const { space, node } = await limited(t, { maxTuples: 10 });
+  await space.writeMany(Array.from({ length: 10 }, (_, at) => ['job', at < 9 ? 0 : 30]));
+  let items = 0;
+  const worker = space.worker(['job', m.int], ([, pagesLeft]) => {
+    if (pagesLeft > 0) return [0, 0, 0, pagesLeft - 1].map((each) => ['job', each]);
+    items += 1;
+    return [];
+  });
+  t.teardown(() => worker.close());
+  while (items < 100) await node.advance(10);
+  await worker.close();
+  t.is(await space.count(undefined), 0);
+});
+
+test('large results that are in flight together count towards a quota of bytes [10.10]', async (t) => {
+  const { space } = await limited(t, { maxBytes: 10_000 });
+  await space.writeMany(Array.from({ length: 30 }, (_, job) => ['job', job]));
+  const claims = await Promise.all(Array.from({ length: 30 }, () => space.claim(['job', m.int])));
+  await Promise.allSettled(claims.map((claim) => claim.complete([['out', 'x'.repeat(3_000)]])));
+  t.is(await space.count(['out', m.string]), 6);
+});
+
 test('a quota of bytes counts no tuples that were taken [10.10]', async (t) => {
   const { space } = await limited(t, { maxBytes: 1_100 });
   for (let round = 0; round < 20; round += 1) {

@@ -3,7 +3,7 @@
  * depth, and deeper jobs have a larger reserve. Networks avoid deadlocks in the same way, with buffer classes by hop
  * count (Merlin and Schweitzer 1980).
  */
-import { FieldOffsets, reservedTagOf } from '@tuplet/proto';
+import { FieldOffsets, reservedTagOf, scheduleTag } from '@tuplet/proto';
 import { merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { depthMax } from '../../../base/limits.ts';
@@ -15,6 +15,8 @@ import type { LeaderBasics } from './leader-basics.ts';
 
 /** In a full space or node, even the deepest job can use fewer than so many reserves (semantics 10.4). */
 export const reservesMax = 3;
+/** Within a quota, depths end here. Otherwise a long chain of jobs would begin a shortage with the narrowest reserves. */
+const depthMaxWithRoom = 5;
 
 const offsets = new FieldOffsets();
 
@@ -23,9 +25,10 @@ export function reservesAt(depth: number | undefined): number {
   return depth === undefined ? 0 : 1 + (2 * depth) / (depth + 1);
 }
 
-/** Whether results may be using a reserve. Only then does the depth of their job matter. */
-export function usesReserves({ ports }: LeaderBasics, space: SpaceId): boolean {
-  return ports.full() !== undefined || ports.exceedsQuota(space);
+/** Without a limit on the size of a space, depths would only cost time and memory. */
+export function countsDepths({ ports }: LeaderBasics, space: SpaceId): boolean {
+  const quotas = ports.map.quotas.get(space);
+  return ports.full() !== undefined || Boolean(quotas?.tuplesMax || quotas?.bytesMax);
 }
 
 /** Undefined if the job is not in this partition. */
@@ -37,38 +40,45 @@ export function depthOfJob(
   return row === noRow ? undefined : tuples.rows.depth(row);
 }
 
-/** The job that a commit completes or continues. Undefined if it has none. */
+/** The job that a commit completes or continues: that of its first claim. Undefined if it has none. */
 export function jobOf(parts: readonly RequestedPart[]): TupleId | undefined {
-  // Claims are the first changes of a part.
+  let first: { readonly position: number; readonly job: TupleId } | undefined;
   for (const { changes } of parts)
-    if (changes[0]?.action.kind === 'claim') return changes[0].action.claim.tuple;
-  return undefined;
+    for (const { position, action } of changes) {
+      // A part begins with its claims.
+      if (action.kind !== 'claim') break;
+      if (position < (first?.position ?? Infinity)) first = { position, job: action.claim.tuple };
+    }
+  return first?.job;
 }
 
-/**
- * Returns the depth that counts for the changes of a job, and makes their tuples one deeper. While there is room, it
- * is 0, so that a long chain of jobs does not end up with the narrow reserves.
- */
+/** The depth whose reserves the changes of a job can use in this partition. */
+export function usableDepth(
+  { ports }: LeaderBasics,
+  space: SpaceId,
+  jobDepth: number | undefined,
+): number | undefined {
+  if (jobDepth === undefined || jobDepth < depthMaxWithRoom) return jobDepth;
+  return ports.full() !== undefined || ports.exceedsQuota(space) ? jobDepth : depthMaxWithRoom - 1;
+}
+
+/** Makes the tuples of some changes one deeper than `jobDepth`. */
 export function withDepths(
   leader: LeaderBasics,
   space: SpaceId,
   changes: readonly PartChange[],
   jobDepth: number | undefined,
-): { readonly changes: readonly PartChange[]; readonly depth: number | undefined } {
-  if (jobDepth === undefined) return { changes, depth: undefined };
-  if (usesReserves(leader, space))
-    return { changes: atDepth(changes, Math.min(jobDepth + 1, depthMax)), depth: jobDepth };
-  // Without a limit, depths would only cost time and memory.
-  return { changes: leader.ports.map.quotas.has(space) ? atDepth(changes, 1) : changes, depth: 0 };
-}
-
-function atDepth(changes: readonly PartChange[], depth: number): readonly PartChange[] {
+): readonly PartChange[] {
+  if (jobDepth === undefined || !countsDepths(leader, space)) return changes;
+  const depth = Math.min(jobDepth + 1, depthMax);
   return changes.map((change) => {
     const { action, position } = change;
-    if (!('tuple' in action)) return change;
-    // Otherwise each run of a schedule would be deeper than the last.
-    const { bytes } = action.tuple;
-    if (reservedTagOf(bytes, offsets.scan(bytes)) !== undefined) return change;
+    if (!('tuple' in action) || isSchedule(action.tuple.bytes)) return change;
     return { position, action: merge(action, { tuple: merge(action.tuple, { depth }) }) };
   });
+}
+
+/** A schedule writes its own next run, which must not be deeper than the last. */
+function isSchedule(tuple: Uint8Array): boolean {
+  return reservedTagOf(tuple, offsets.scan(tuple)) === scheduleTag;
 }

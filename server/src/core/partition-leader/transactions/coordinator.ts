@@ -5,9 +5,10 @@
  *            │                    │ a veto: COMMIT stores it, and aborts the intents
  *            │                    │ busy, moved, no room, silent or wounded: ABORT, and perhaps another attempt
  *            └─ no others: COMMIT at once
+ *
+ * If room is limited and its job is in another partition, an attempt that only asks for its depth comes first (T15).
  */
 
-import type { ErrorReason } from '@tuplet/proto';
 import { flatMap, merge } from '../../../base/collections.ts';
 import { groupBy } from '../../../base/group-by.ts';
 import type { PartitionId } from '../../../base/ids.ts';
@@ -21,14 +22,20 @@ import type {
   Vote,
 } from '../../../schema/gen/coordination.ts';
 import type { AbortCommand, AttemptId, Command, StoredRejection } from '../../../schema/gen/log.ts';
-import { type RequestRejection, rejected } from '../../../schema/rejections.ts';
+import { fullReasons, type RequestRejection, rejected } from '../../../schema/rejections.ts';
 import { storedOutcome } from '../../partition/apply.ts';
 import { partWork } from '../../partition/entry-work.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import { nameOf } from '../../partition/store/intents.ts';
 import { growthOfEffects } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
-import { depthOfJob, jobOf, usesReserves, withDepths } from '../context/pipeline-depths.ts';
+import {
+  countsDepths,
+  depthOfJob,
+  jobOf,
+  usableDepth,
+  withDepths,
+} from '../context/pipeline-depths.ts';
 import { askAgainMs } from '../context/ports.ts';
 import { ageOfNow, type ChangeProposer, type SentChange } from '../tuples/change-proposer.ts';
 import { withoutMovedClaims, withoutOtherHolders } from './moved-claims.ts';
@@ -48,8 +55,6 @@ const stillSplitting: RequestRejection = {
 const voteMsMax = 3_000;
 /** Pause before the next attempt if a tuple of another partition is still busy, in ms. */
 const busyPauseMs = 50;
-/** The rejections that a deeper job may not get. */
-const lacksOfRoom: ReadonlySet<ErrorReason> = new Set(['SPACE_FULL', 'MEMORY_FULL', 'DISK_FULL']);
 
 /** One attempt to commit a transaction. */
 interface Attempt {
@@ -136,7 +141,8 @@ export class Coordinator {
     const job = jobOf(parts);
     const known = sent.jobDepth ?? depthOfJob(this.#context.state, job);
     const jobDepth = job === undefined ? undefined : (known ?? 0);
-    const { changes, depth } = withDepths(this.#context, space, present, jobDepth);
+    const depth = usableDepth(this.#context, space, jobDepth);
+    const changes = withDepths(this.#context, space, present, depth);
     const isPart = parts.length > 1;
     // Defer the quota check until the other parts have reported how much they free.
     const freed = isPart
@@ -175,7 +181,7 @@ export class Coordinator {
       isWounded: false,
       allowsEarlyAnswer: true,
     };
-    if (attempt.canAskDepth && usesReserves(this.#context, space)) this.#askDepth(attempt);
+    if (attempt.canAskDepth && countsDepths(this.#context, space)) this.#askDepth(attempt);
     else this.#decideOwn(attempt);
   }
 
@@ -224,11 +230,11 @@ export class Coordinator {
 
   /** T15: an attempt that only asks for the depth of its job, and prepares nothing. */
   #askDepth(earlier: Attempt): void {
-    const attempt = merge(earlier, { prepared: undefined, canAskDepth: false });
+    const attempt = merge(earlier, { prepared: undefined, open: new Map(), canAskDepth: false });
     const job = jobOf(attempt.change.parts);
     const holders = attempt.change.parts.slice(1).filter((part) => jobOf([part]) === job);
     if (holders.length === 0) this.#retryAtDepth(attempt, 0);
-    else this.#ask(attempt, holders, true);
+    else this.#ask(attempt, holders, { asksDepth: true });
   }
 
   #retryAtDepth({ sent, prepared }: Attempt, jobDepth: number): void {
@@ -236,7 +242,11 @@ export class Coordinator {
     this.#changes.retry(merge(sent, { jobDepth }));
   }
 
-  #ask(attempt: Attempt, parts: readonly RequestedPart[], asksDepth?: true): void {
+  #ask(
+    attempt: Attempt,
+    parts: readonly RequestedPart[],
+    { asksDepth }: Pick<Prepare, 'asksDepth'> = {},
+  ): void {
     if (this.participant.isPaused) {
       this.#refuse(attempt, { kind: 'splitting' }, this.#context.partition);
       return;
@@ -403,7 +413,7 @@ export class Coordinator {
       if (from !== this.#context.partition)
         this.#changes.retryAfterLayoutChange(sent, from, stillSplitting);
     } else if (verdict.kind === 'rejected') {
-      if (attempt.canAskDepth && lacksOfRoom.has(verdict.reason)) this.#askDepth(attempt);
+      if (attempt.canAskDepth && fullReasons.has(verdict.reason)) this.#askDepth(attempt);
       else this.#changes.reject(sent, verdict);
     } else if (verdict.kind === 'moved') this.#changes.answer(sent, verdict);
     else

@@ -14,7 +14,7 @@ import { rejectionOfSpace } from '../context/admission.ts';
 import { growthOfIntent } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { awaitClient } from '../context/park-call.ts';
-import { depthOfJob, jobOf, withDepths } from '../context/pipeline-depths.ts';
+import { depthOfJob, jobOf, usableDepth, withDepths } from '../context/pipeline-depths.ts';
 import { askAgainMs } from '../context/ports.ts';
 import { eventOrderLock } from './event-order.ts';
 import { withoutMovedClaims } from './moved-claims.ts';
@@ -93,7 +93,8 @@ export class Participant {
       this.#send({ kind: 'depth', depth: depthOfJob(state, jobOf([part])) ?? 0 }, message);
     else {
       const { changes: present, missing } = withoutMovedClaims(this.#context, space, part.changes);
-      const { changes, depth } = withDepths(this.#context, space, present, message.depth);
+      const depth = usableDepth(this.#context, space, message.depth);
+      const changes = withDepths(this.#context, space, present, depth);
       const { reads } = part;
       const request = {
         message,

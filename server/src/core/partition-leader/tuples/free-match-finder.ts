@@ -16,7 +16,7 @@ import { type Fit, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
 import type { IsAhead } from '../wait-queue/reservations.ts';
 import { earlierIntent } from './earlier-intents.ts';
 
-/** `newest` looks at so many tuples, because no index helps it. About as many as a worker can claim. */
+/** How many tuples `newest` reads at most, because no index helps it. A worker can claim about as many. */
 const newestRowsMax = 4_096;
 /**
  * A take without a wait waits up to this many ms for the receipt of a job that holds others back. Its client

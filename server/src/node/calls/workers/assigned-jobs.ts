@@ -82,19 +82,27 @@ export class AssignedJobs {
   get free(): number {
     const { concurrency, claim } = this.#context.options;
     const fitting = Math.floor((workerJobsMax - this.count) / (claim.batch ?? 1));
-    const used = this.deeperThan === undefined ? this.#used : this.#active;
+    const used = this.#isLending ? this.#active : this.#used;
     return Math.max(0, Math.min(concurrency - used, fitting));
   }
 
   /**
-   * Semantics 10.4: if jobs without room fill the worker, deeper jobs can use their slots, because only those can make
-   * room. Undefined if the worker can get any job.
+   * Set if lent slots are only for jobs with a greater depth. A worker for several stages first tries any jobs, because it
+   * has passed over older ones that may need no room.
    */
-  get deeperThan(): number | undefined {
-    const { slots, depth } = this.#inSteps;
-    if (this.#slots.blocked + slots === 0 || this.#used < this.#context.options.concurrency)
-      return undefined;
-    return Math.max(depth, ...this.#blockedDepths.keys());
+  deeperThan(isPipeline: boolean): number | undefined {
+    const triesAny = isPipeline && this.#blocked < 2 * this.#context.options.concurrency;
+    if (!this.#isLending || triesAny) return undefined;
+    return Math.max(this.#inSteps.depth, ...this.#blockedDepths.keys());
+  }
+
+  /** Semantics 10.4: if jobs without room fill the worker, it lends their slots to jobs that can make room. */
+  get #isLending(): boolean {
+    return this.#blocked > 0 && this.#used >= this.#context.options.concurrency;
+  }
+
+  get #blocked(): number {
+    return this.#slots.blocked + this.#inSteps.slots;
   }
 
   /** The used slots, without those that only wait for room. */

@@ -7,6 +7,7 @@ import { originOf } from '../../../base/ids.ts';
 import { batchShrinking } from '../../../core/partition/jobs/failure-limits.ts';
 import { claimLost, type Failure, isFailure } from '../../../schema/failure.ts';
 import type { ClaimKey } from '../../../schema/gen/log.ts';
+import { fullReasons } from '../../../schema/rejections.ts';
 import {
   type Answer,
   commitOf,
@@ -30,8 +31,6 @@ import type { Report, ReportedItem, TakenClaim } from './messages.ts';
 import type { WorkerContext } from './worker-context.ts';
 import type { WorkerSessions } from './worker-sessions.ts';
 
-/** With these reasons, a partition rejects results until there is room. */
-const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'MEMORY_FULL']);
 /** After these errors, a worker can try another completion. */
 const openReasons: ReadonlySet<string> = new Set([
   'CONFLICT',
@@ -45,7 +44,7 @@ const fullPauseMsMin = 125;
 const fullPauseMs = 1_000;
 /** How long a job is delayed if its worker ends before there is room for its results, in ms. */
 const fullDelayMs = 5_000;
-/** So many jobs with several results are compared with the worker's template, and then one in so many. */
+/** The results of this many fan-outs are compared with the worker's template. After that, only a sample is. */
 const fanOutSample = 64;
 /** Approximate memory of an open report, and of each of its results, beside their bytes. */
 export const itemBytes = 512;
@@ -74,7 +73,7 @@ export class Settlements {
   waitsForRoom = true;
   /** Whether the worker has let a job wait for tuples. */
   hasWaited = false;
-  /** Whether one of its jobs has written several tuples, and a job for this worker among them. */
+  /** Whether one of its jobs has had several results, of which this worker can take at least one. */
   isPipeline = false;
   readonly #context: WorkerContext;
   readonly #sessions: WorkerSessions;

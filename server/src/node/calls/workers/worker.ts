@@ -80,7 +80,7 @@ export class Worker {
     this.#settlements = new Settlements(context, this.#sessions, this.#jobs, sizes);
     this.#claimer = new JobClaimer(context, this.#sessions, sizes, {
       free: () => (this.#state === 'working' && this.#unanswered < 2 ? this.#jobs.free : 0),
-      deeperThan: () => this.#jobs.deeperThan,
+      deeperThan: () => this.#jobs.deeperThan(this.#settlements.isPipeline),
       isPipeline: () => this.#settlements.isPipeline,
       assign: (jobs) => this.#assign(jobs),
       release: (jobs) => this.#settlements.release(jobs),

@@ -36,10 +36,12 @@ import {
 const jobs = template('job', any, any);
 const claim = { timeoutMs: undefined, failuresMax: 3, detached: false };
 const results = [1, 2].map((part) => writing(newTuple('result', part)));
+let sessions = 0;
 
 function claimNext(group: TestingPartition, more: Partial<Query> = {}): StoredTuple | undefined {
+  sessions += 1;
   const asked = query(jobs, { claim, ...more });
-  group.receive(1, take(group, operation(withSession(group), 1), jobs, { query: asked }));
+  group.receive(1, take(group, operation(withSession(group, sessions), 1), jobs, { query: asked }));
   group.settle();
   return group.take('result').flatMap(handed)[0];
 }
@@ -103,11 +105,26 @@ for (const [depth, answer, depths] of [
   });
 }
 
-test('within a quota, a long chain of jobs does not get deeper [10.4]', (t) => {
+for (const [job, result] of [
+  [1, 2],
+  [200, 5],
+] as const)
+  test(`within a quota, a job of depth ${job} in another partition has results of depth ${result} [10.4]`, (t) => {
+    const [home, there] = [newGroup(1), newGroup(2)];
+    home.map.quotas = new Map([[testSpace, { ...noQuotas, tuplesMax: 100 }]]);
+    sendCommit(home, part(home, ...results), part(there, completionAt(there, job)));
+    deliverBetween(home, there);
+    t.deepEqual(depthsOf(home, 'result'), [result, result]);
+  });
+
+test('a commit with two claims has the depth of the first [10.4]', (t) => {
   const group = newGroup();
-  group.map.quotas = new Map([[testSpace, { ...noQuotas, tuplesMax: 100 }]]);
-  sendCommit(group, part(group, completionAt(group, 5), ...results));
-  t.deepEqual(depthsOf(group, 'result'), [1, 1]);
+  const { changes } = part(group, completionAt(group, 2), completionAt(group, 0), ...results);
+  useFirstReserve(group);
+  // The router puts each claim before the other changes.
+  const sent = [...changes.slice(0, 2).reverse(), ...changes.slice(2)];
+  sendCommit(group, { partition: group.partition, changes: sent, reads: [] });
+  t.deepEqual(depthsOf(group, 'result'), [3, 3]);
 });
 
 test('on a full node, the next run of a schedule does not get deeper [10.4]', (t) => {

@@ -88,12 +88,12 @@ test('jobs without room lend their slots to deeper ones, even if their handlers 
   const block = (): unknown[] => {
     for (const job of jobs.all()) jobs.setState(job, 'blocked');
     jobs.busyHandlers = jobs.count;
-    return [jobs.free, jobs.deeperThan];
+    return [jobs.free, jobs.deeperThan(false)];
   };
-  t.deepEqual([jobs.free, jobs.deeperThan], [0, undefined]);
+  t.deepEqual([jobs.free, jobs.deeperThan(false)], [0, undefined]);
   t.deepEqual(block(), [4, 0]);
   jobs.add([{ tuple: 5, revision: 1, depth: 2 } as Assignment], 5);
-  t.deepEqual([jobs.free, jobs.deeperThan], [3, 0]);
+  t.deepEqual([jobs.free, jobs.deeperThan(false)], [3, 0]);
   t.deepEqual(block(), [4, 2]);
 });
 
