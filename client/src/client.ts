@@ -37,7 +37,7 @@ import { HeartbeatThread } from './heartbeat/heartbeat.ts';
 import { type OwedReceipts, sendReceiptsAtExit } from './heartbeat/last-receipts.ts';
 import { Space } from './space.ts';
 import type { StreamWorker, WorkerHost } from './workers/worker.ts';
-import type { Worker } from './workers/worker-options.ts';
+import type { Worker } from './workers/worker-api.ts';
 
 /** Options of `connect`. */
 export interface ConnectOptions extends SecurityOptions {

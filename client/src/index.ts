@@ -50,4 +50,4 @@ export type {
   Worker,
   WorkerOptions,
   WorkerStatus,
-} from './workers/worker-options.ts';
+} from './workers/worker-api.ts';

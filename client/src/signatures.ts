@@ -44,4 +44,4 @@ export type { Renewed, Step, Trace, TupleReference, Wait } from './tuples/answer
 export type { Orderable, TemplateField } from './tuples/matched-types.ts';
 export type { FieldDefinition } from './tuples/tuple-type.ts';
 export type { Outcome } from './workers/batch.ts';
-export type { BatchOptions } from './workers/worker-options.ts';
+export type { BatchOptions } from './workers/worker-api.ts';

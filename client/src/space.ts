@@ -98,7 +98,7 @@ import type { FieldTypes, FieldValues, NewValues, TupleType } from './tuples/tup
 import { fromStored, type Value, valueBytes, type Writable } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
 import { type HandlerFor, StreamWorker, type WorkerHost } from './workers/worker.ts';
-import type { BatchOptions, Worker, WorkerOptions } from './workers/worker-options.ts';
+import type { BatchOptions, Worker, WorkerOptions } from './workers/worker-api.ts';
 
 const takeIfExistsChecks = { ...callChecks, ...orderChecks };
 const readManyChecks = { ...readChecks, ...manyChecks };

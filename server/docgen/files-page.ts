@@ -82,7 +82,7 @@ export const folders: Readonly<Record<string, string>> = {
     'What all parts of a leader share: open reads, limits and ports.',
   'server/src/core/partition-leader/sessions': 'Opens, renews and ends sessions.',
   'server/src/core/partition-leader/tuples': 'Decides writes, reads and takes.',
-  'server/src/core/partition-leader/grid': 'Decides definitions.',
+  'server/src/core/partition-leader/definitions': 'Decides definitions.',
   'server/src/core/partition-leader/transactions':
     'Answers the reads of transactions, and decides their commits.',
   'server/src/core/partition-leader/wait-queue':

@@ -7,8 +7,8 @@ import { checkStep } from '../claims/active-claim.ts';
 import type { Claim } from '../claims/claim.ts';
 import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
 import type { StepResult, Returned as StepReturn } from '../claims/steps.ts';
+import type { Results, Returned } from './worker-api.ts';
 import { readable, type WorkerJob } from './worker-job.ts';
-import type { Results, Returned } from './worker-options.ts';
 
 /**
  * The outcome of one job of a batch: its results, undefined if it is done without results, or an Error

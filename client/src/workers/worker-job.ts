@@ -20,7 +20,7 @@ import type { Suspension } from '../claims/suspension.ts';
 import { pause } from '../grpc/pause.ts';
 import { firstField, mismatchOf } from '../tuples/named-fields.ts';
 import type { ResumingStream } from './resuming-stream.ts';
-import type { WorkerOptions } from './worker-options.ts';
+import type { WorkerOptions } from './worker-api.ts';
 
 /** With these reasons, the server rejects the results of a handler until there is room. */
 const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'MEMORY_FULL']);

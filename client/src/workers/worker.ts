@@ -1,21 +1,12 @@
 /** Workers: run a handler for each job that their node sends, and decide what happens if it hangs. */
 
 import { setImmediate } from 'node:timers';
-import { encodeTemplate, Fifo, manyMax, readStatus } from '@tuplet/proto';
+import { encodeTemplate, Fifo, readStatus } from '@tuplet/proto';
 import type { Assignment, ClaimToken, WorkStartInit } from '@tuplet/proto/contract';
 import type { Admin } from '../admin/admin.ts';
 import { TupletError } from '../base/error.ts';
 import { blamedOn, type Caller } from '../base/error-call-site.ts';
-import {
-  type Checks,
-  checkedCount,
-  checkedDuration,
-  checkedFunction,
-  checkedMs,
-  checkOptions,
-  claimChecks,
-  rejectOption,
-} from '../base/options.ts';
+import { checkOptions, rejectOption } from '../base/options.ts';
 import { warnOnce } from '../base/warn-once.ts';
 import { type HandlerScope, handlerScope } from '../calls/nested-call-checks.ts';
 import { toDuration } from '../calls/request-fields.ts';
@@ -32,35 +23,15 @@ import type { Converter, PreparedTemplate } from '../tuples/template.ts';
 import { type BatchHandler, runBatch } from './batch.ts';
 import { ResumingStream, type StreamHost } from './resuming-stream.ts';
 import { watchTags } from './tag-hints.ts';
+import type { BatchOptions, Handler, Worker, WorkerOptions, WorkerStatus } from './worker-api.ts';
 import { type JobOwner, type Return, WorkerJob, warnOfFailure } from './worker-job.ts';
-import type {
-  BatchOptions,
-  Handler,
-  Worker,
-  WorkerOptions,
-  WorkerStatus,
-} from './worker-options.ts';
+import { concurrencyDefault, offlineTimeoutMsDefault, workerChecks } from './worker-options.ts';
 
 /** The handler of a worker with these BatchOptions. */
 export type HandlerFor<Size, Tuple> = [Size] extends [undefined]
   ? Handler<Tuple>
   : BatchHandler<Tuple>;
 
-const concurrencyMax = 4_096;
-const workerChecks: Checks<WorkerOptions<never> & BatchOptions<number | undefined>> = {
-  concurrency: (name, count) => checkedCount(name, count, [1, concurrencyMax]),
-  claimTimeoutMs: (name, ms) => checkedDuration(name, ms, 1),
-  stallTimeoutMs: claimChecks.stallTimeoutMs,
-  maxErrors: claimChecks.maxErrors,
-  maxCrashes: claimChecks.maxCrashes,
-  offlineTimeoutMs: (name, ms) => checkedMs(name, ms, [0, Number.POSITIVE_INFINITY]),
-  onFailure: checkedFunction,
-  onDead: checkedFunction,
-  deadlineMs: (name, ms) => checkedDuration(name, ms, 1),
-  batch: (name, count) => checkedCount(name, count, [1, manyMax]),
-  batchWaitMs: (name, ms) => checkedMs(name, ms, [0, 86_400_000]),
-};
-const offlineTimeoutMsDefault = 60_000;
 /**
  * If handlers have blocked the event loop for this many ms, the next ones wait a few turns of the
  * loop. Otherwise no results would be sent before the last handler has finished.
@@ -276,7 +247,7 @@ export class StreamWorker implements Worker {
 
   /** Handlers that wait for room do not count, because the next job may be the one that makes it. */
   #hasFreeSlot(): boolean {
-    let excess = this.#running.size - (this.#options.concurrency ?? 1);
+    let excess = this.#running.size - (this.#options.concurrency ?? concurrencyDefault);
     for (const { jobs } of this.#running.keys()) {
       if (excess < 0) break;
       if (jobs.some((job) => job.waitsForRoom)) excess -= 1;
@@ -375,7 +346,7 @@ export class StreamWorker implements Worker {
    * wait for calls to a cluster that does not respond.
    */
   #freeSlot(run: Run, hungMs: number): void {
-    const isTooMany = this.#abandoned >= (this.#options.concurrency ?? 1);
+    const isTooMany = this.#abandoned >= (this.#options.concurrency ?? concurrencyDefault);
     if (isTooMany && hungMs < hangMsMax) {
       run.hangTimer = setTimeout(() => this.#freeSlot(run, hungMs + hangMs), hangMs).unref();
       return;
@@ -467,7 +438,7 @@ function toStart(
   return {
     space: name,
     template: template.encode(),
-    concurrency: options.concurrency,
+    concurrency: options.concurrency ?? concurrencyDefault,
     claimOptions: {
       ...toClaimOptions(options),
       canEnd: options.onDead !== undefined,

@@ -9,7 +9,7 @@ const keptTurns = `${leader}/waiting-transactions/kept-turns.js`;
 const transactions = `${leader}/waiting-transactions/waiting-transactions.js`;
 const jobWaiters = `${leader}/waiting-transactions/job-waiters.js`;
 const windows = `${leader}/waiting-transactions/reader-windows.js`;
-const groups = `${leader}/waiting-transactions/worker-groups.js`;
+const groups = `${leader}/waiting-transactions/stalled-worker-groups.js`;
 const finishStep = 'server/dist/src/node/calls/router/procedures/finish-step.js';
 
 function one(name: string, file: string, find: string, replace: string): Mutant {

@@ -46,7 +46,7 @@ const layers = {
   'server/src/core/partition':
     'store events tuples sessions history jobs grid transactions splits . snapshot',
   'server/src/core/partition-leader':
-    'search wait-queue context sessions tuples events jobs grid waiting-transactions inspection transactions splits .',
+    'search wait-queue context sessions tuples events jobs definitions waiting-transactions inspection transactions splits .',
 };
 
 for (const [folder, names] of Object.entries(layers))

@@ -16,7 +16,7 @@ import type { CallEvents } from '../../grpc/call.ts';
 import { streamEnded } from '../../grpc/errors.ts';
 import { t as m, PreparedTemplate } from '../../tuples/template.ts';
 import { StreamWorker, type WorkerHost } from '../worker.ts';
-import type { Handler, WorkerOptions } from '../worker-options.ts';
+import type { Handler, WorkerOptions } from '../worker-api.ts';
 
 async function until(isSo: () => unknown): Promise<void> {
   while (!isSo()) await turn();

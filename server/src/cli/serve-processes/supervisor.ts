@@ -30,7 +30,7 @@ import type { PinnedFolder } from '../../node/system/pinned-folder.ts';
 import { StartError } from '../../node/system/start-error.ts';
 import { RestartBackoff } from '../terminal/child-processes.ts';
 import { pause } from '../terminal/pause.ts';
-import { joinedPage } from './joined-pages.ts';
+import { joinedPage } from './joined-health-and-metrics.ts';
 import type { ProcessEnd, Reloaded, Serving } from './messages.ts';
 import { listensOf, optionsOf, type ProcessPlan } from './plan.ts';
 import { Supervised } from './supervised.ts';

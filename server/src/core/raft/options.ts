@@ -1,10 +1,8 @@
-/**
- * The options of Raft, such as the election timeout and how much a leader sends to a follower before
- * it answers.
- */
+/** The options of Raft, such as how much a leader sends to a follower before it answers. */
 import { assert } from '../../base/assert.ts';
 import type { Random } from '../../base/environment.ts';
 import { frameBytesMax, logPayloadBytesMax } from '../../base/limits.ts';
+import { electionTicks } from './election-timeout.ts';
 
 /**
  * Maximum size of the appends to a follower without an answer, in bytes. Messages of other groups
@@ -12,12 +10,6 @@ import { frameBytesMax, logPayloadBytesMax } from '../../base/limits.ts';
  * catching up prevented other groups from committing for 10 to 17 s.
  */
 const inflightAppendBytesMax = 2 * 1_024 * 1_024;
-/**
- * Minimum election timeout, in ticks. Each timeout is a random number between this and twice as
- * many. A leader without answers from a majority steps down after one to two times as many ticks. A
- * link between two nodes also breaks after this many silent ticks.
- */
-export const electionTicks = 10;
 /**
  * Maximum size of the entries in an append, in bytes. Between two appends, other groups can send to
  * the same node.

@@ -2,6 +2,7 @@
 import { assert } from '../../base/assert.ts';
 import type { Random } from '../../base/environment.ts';
 import type { Configuration } from './configuration.ts';
+import { randomElectionTicks } from './election-timeout.ts';
 import { type Progress, ProgressState, Tracker } from './follower-progress.ts';
 import { RaftLog, type StoredLog } from './log.ts';
 import { type Message, MessageKind, noReplica } from './message.ts';
@@ -26,7 +27,6 @@ export interface RaftStart {
   readonly configuration: Configuration;
 }
 
-const uint32Count = 2 ** 32;
 const lowBits = 20;
 
 /** A random number of 52 bits. It is practically unique. */
@@ -163,9 +163,10 @@ export class RaftState {
     }
     this.lead = noReplica;
     this.electionElapsed = 0;
-    const { electionTicks, random } = this.options;
-    this.electionTimeoutTicks =
-      electionTicks + Math.floor((random.uint32() * electionTicks) / uint32Count);
+    this.electionTimeoutTicks = randomElectionTicks(
+      this.options.electionTicks,
+      this.options.random,
+    );
     this.transferTarget = noReplica;
     const last = this.log.lastIndex;
     for (const member of this.tracker.members) {

@@ -33,7 +33,7 @@ import { reasonsMax } from '../../core/partition/jobs/job-life.ts';
 import { roomBytes, stepsProblem } from '../../core/partition/jobs/steps.ts';
 import { timeMsMax } from '../../core/partition/store/deadlines.ts';
 import { failuresCounted, untakenStates } from '../../core/partition/store/rows.ts';
-import { electionTicks } from '../../core/raft/options.ts';
+import { electionTicks } from '../../core/raft/election-timeout.ts';
 import {
   type ClaimRequest,
   type Identity,

@@ -2,7 +2,7 @@ import type { NodeId } from '../../base/ids.ts';
 import { peerPollMs } from '../../base/limits.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { shareMachine } from '../../core/cluster/machines.ts';
-import { electionTicks } from '../../core/raft/options.ts';
+import { electionTicks } from '../../core/raft/election-timeout.ts';
 import type { NodeRecord } from '../../schema/gen/map.ts';
 import type { PeerWatch } from './peer-watch.ts';
 

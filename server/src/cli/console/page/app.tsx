@@ -13,7 +13,7 @@ import { go, isOfSpace, linkTo, type PageName, type Place, usePlace } from './pa
 import { deadIn, number, some } from './parts.tsx';
 import { Schedules } from './schedules.tsx';
 import { SearchField, SearchPage } from './search.tsx';
-import { call, followSamples, hasLogin } from './server.ts';
+import { call, followSamples, hasLogin } from './server-calls.ts';
 import { SharedThings } from './shared-things.tsx';
 import { TuplePage } from './tuple.tsx';
 import { Tuples } from './tuples.tsx';

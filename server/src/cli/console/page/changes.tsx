@@ -5,7 +5,7 @@ import { useState } from 'preact/hooks';
 import type { Sample, Selection, ShownTuple, TupleVersion } from '../api.ts';
 import { Dialog } from './dialog.tsx';
 import { number, some } from './parts.tsx';
-import { call } from './server.ts';
+import { call } from './server-calls.ts';
 
 type Action = 'redrive' | 'cancel' | 'delete';
 

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import type { ConsoleCalls } from '../api.ts';
 import { Dialog } from './dialog.tsx';
 import { some } from './parts.tsx';
-import { call } from './server.ts';
+import { call } from './server-calls.ts';
 
 type Answer = Awaited<ReturnType<ConsoleCalls['code']>>;
 

@@ -5,7 +5,7 @@ import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { ShownEvent } from '../api.ts';
 import { linkTo } from './page-address.ts';
 import { Fields, number } from './parts.tsx';
-import { followEvents } from './server.ts';
+import { followEvents } from './server-calls.ts';
 
 /** Number of events in the list. Older ones are removed. */
 const eventsShown = 500;

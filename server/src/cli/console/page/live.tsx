@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import { EventTable, useEvents } from './events.tsx';
 import { go, linkTo } from './page-address.ts';
 import { TemplateField } from './parts.tsx';
-import { call } from './server.ts';
+import { call } from './server-calls.ts';
 
 /** The events of a template as they happen. */
 export function Live({

@@ -1,6 +1,6 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { call } from './server.ts';
+import { call } from './server-calls.ts';
 
 /** The form that asks users for their token. */
 export function Login(): JSX.Element {

@@ -6,7 +6,7 @@ import type { RatedLoad } from '../../cluster-status/rates.ts';
 import type { ConsoleCalls, Counts, Known, Sample, Search, ShownTuple } from '../api.ts';
 import { completionsOf } from '../completions.ts';
 import { go, linkTo } from './page-address.ts';
-import { call } from './server.ts';
+import { call } from './server-calls.ts';
 
 /** The states in the order in which a tuple can reach them, each with what it means. */
 export const states: Readonly<Record<TupleState, string>> = {

@@ -6,7 +6,7 @@ import type { Sample } from '../api.ts';
 import { useEvents } from './events.tsx';
 import { linkTo } from './page-address.ts';
 import { OtherSpaces, Time, useCall } from './parts.tsx';
-import { call } from './server.ts';
+import { call } from './server-calls.ts';
 
 export function Schedules({
   sample,

@@ -10,7 +10,7 @@ import {
 } from '@tuplet/proto';
 import { type ByteString, toByteString } from '../../../schema/fields.ts';
 import type { ListedQueue } from '../../../schema/gen/coordination.ts';
-import { boundedSide } from '../wait-queue/thresholds.ts';
+import { boundedSide } from '../wait-queue/number-bounds.ts';
 
 /** The tag of `alternatives` in a Template message, and of `matchers` in a Pattern. */
 const listTag = (1 << 3) | WireType.LENGTH;

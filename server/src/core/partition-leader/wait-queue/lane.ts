@@ -8,7 +8,7 @@ import type { Queue } from '../search/job-queues/queue.ts';
 import { type Link, type Ranked, RankedList } from '../search/ranked-list.ts';
 import type { IndexEntry, Waiting } from '../search/waiting-index.ts';
 import type { FairShare } from './fair-shares.ts';
-import { boundedSide, type Threshold } from './thresholds.ts';
+import { boundedSide, type Threshold } from './number-bounds.ts';
 
 /**
  * What a tuple means to a waiter that it matches. `fits`: it can be served. `busy`: it will be, when the tuple is

@@ -14,8 +14,8 @@ import type { EarlierIncrement } from '../../../schema/gen/log.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { rowBytes } from '../search/comparison-costs.ts';
 import { tagKeys } from '../search/conditions.ts';
+import { boundedSide } from '../wait-queue/number-bounds.ts';
 import { plus } from '../wait-queue/pending-amounts.ts';
-import { boundedSide } from '../wait-queue/thresholds.ts';
 
 const offsets = new FieldOffsets();
 

@@ -26,8 +26,8 @@ import {
   type Waiter,
   wholeTuples,
 } from '../wait-queue/lane.ts';
+import { type Threshold, thresholdOf } from '../wait-queue/number-bounds.ts';
 import type { Reservation, WokenWaiter } from '../wait-queue/reservations.ts';
-import { type Threshold, thresholdOf } from '../wait-queue/thresholds.ts';
 import { afterEarlier, amountOf, matches, withoutAmounts, withoutBounds } from './needs.ts';
 
 /** Compiling a template costs as much as comparing this many bytes, and its own size. */

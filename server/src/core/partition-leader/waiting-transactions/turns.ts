@@ -14,9 +14,9 @@ import type { Amount } from '../wait-queue/pending-amounts.ts';
 import { noScope, type Reservation } from '../wait-queue/reservations.ts';
 import { amountOf } from './needs.ts';
 import { ReaderWindows } from './reader-windows.ts';
+import { lapseMsMax, lapseMsOf, WorkerGroups } from './stalled-worker-groups.ts';
 import { TransactionWaiter } from './transaction-waiter.ts';
 import { WaiterSearches } from './waiter-searches.ts';
-import { lapseMsMax, lapseMsOf, WorkerGroups } from './worker-groups.ts';
 
 /** Each group that stalls wakes the first waiters of this many others, so that many dead ones cost logarithmic time. */
 const groupsPerStall = 4;

@@ -14,7 +14,6 @@ import {
   type Identity,
   type Request,
   type RequestedTransaction,
-  retryPauseMs,
   type SettleItem,
   type SpaceRef,
   settledBytes,
@@ -24,6 +23,7 @@ import {
   waitOfTransaction,
 } from '../router/context/request.ts';
 import { storedRequestId } from '../router/context/request-digest.ts';
+import { retryPauseMs } from '../router/context/retry-pause.ts';
 import { fieldOf } from '../router/transactions/commit.ts';
 import { type AssignedJob, type AssignedJobs, interruptionIn } from './assigned-jobs.ts';
 import type { BatchBackoff } from './batch-backoff.ts';

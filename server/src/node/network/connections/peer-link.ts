@@ -2,7 +2,7 @@ import { assert } from '../../../base/assert.ts';
 import type { Cancel, Clock, Random } from '../../../base/environment.ts';
 import type { NodeId } from '../../../base/ids.ts';
 import { heartbeatMsMax, raftTickMs } from '../../../base/limits.ts';
-import { electionTicks } from '../../../core/raft/options.ts';
+import { electionTicks } from '../../../core/raft/election-timeout.ts';
 import type { Hello, Welcome } from '../../../schema/gen/peer.ts';
 import type { PeerCredentials } from '../tls/peer-credentials.ts';
 import { type Rejection, rejectionOfWelcome, type Self } from './handshake.ts';

@@ -4,7 +4,7 @@
  * before the answer arrives.
  */
 
-import { errorRow, type FieldPath, type Timestamp, type Value } from '@tuplet/proto';
+import type { FieldPath, Timestamp, Value } from '@tuplet/proto';
 import type {
   CallId,
   LogIndex,
@@ -16,7 +16,7 @@ import type {
 } from '../../../../base/ids.ts';
 import { bytesOfUpdate } from '../../../../core/partition/grid/update.ts';
 import { bytesOfNeeds } from '../../../../core/partition/jobs/wait-table.ts';
-import { type Failure, isFailure } from '../../../../schema/failure.ts';
+import type { Failure } from '../../../../schema/failure.ts';
 import type {
   DefinitionsAnswer,
   Inspected,
@@ -729,12 +729,3 @@ export interface AnswerListener {
 
 /** The answer of a call that has succeeded. */
 export type Success = Exclude<Answer, Failure>;
-
-/** Pause before a call is repeated, unless its error names one, in ms. */
-const retryMsDefault = 100;
-
-/** The pause before a call is repeated, in ms. Undefined if the call has succeeded, or cannot succeed. */
-export function retryPauseMs(answer: Answer): number | undefined {
-  if (!isFailure(answer) || !errorRow(answer.reason).retryable) return undefined;
-  return answer.retryMs ?? retryMsDefault;
-}

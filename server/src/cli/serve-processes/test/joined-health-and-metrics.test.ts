@@ -1,7 +1,7 @@
 import test from 'ava';
 import type { Page } from '../../../edge/monitoring/http-port.ts';
 import { collect, metricsText, value, values } from '../../../edge/monitoring/metric.ts';
-import { joinedPage } from '../joined-pages.ts';
+import { joinedPage } from '../joined-health-and-metrics.ts';
 
 function joined(path: string, ...pages: readonly (Page | undefined)[]): Promise<Page> {
   const processes = pages.map((page, at) => ({
