@@ -7,7 +7,7 @@ import type { Layout } from '@tuplet/proto';
 import type { CallRequestInit } from '@tuplet/proto/contract';
 import { TupletError } from '../base/error.ts';
 import type { NameOrId, SpaceReference } from '../engine/operation.ts';
-import { Placement } from '../engine/placement.ts';
+import { Placement } from '../engine/partition-of-request.ts';
 import { withinTimeout } from './time-left.ts';
 
 /**

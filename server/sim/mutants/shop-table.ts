@@ -76,7 +76,7 @@ export const shopMutants: readonly Mutant[] = [
   ),
   one(
     'a delay stays when the clock is set',
-    `${partition}/jobs/move-timers.js`,
+    `${partition}/grid/move-timers.js`,
     'isOlder(row) && hasFirstDelay(state, row)',
     'true',
   ),

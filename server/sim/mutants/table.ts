@@ -115,7 +115,7 @@ const waiting: readonly Mutant[] = [
   one('a tuple that becomes ready wakes no read', reads, 'waiting.woken = stored;', 'continue;'),
   one(
     'the last waiter is served first',
-    'server/dist/src/core/partition-leader/tuples/waiting-calls.js',
+    'server/dist/src/core/partition-leader/tuples/waiting-takes-and-reads.js',
     'context.ports.timestampMs() - Math.floor(query.waitedMs ?? 0)',
     '-context.nowMs',
     'pinned',

@@ -2,7 +2,7 @@
 
 import type { TimestampMs } from '../../base/ids.ts';
 import type { GridParts } from './grid/definition-table.ts';
-import { movedBy, moveTimers } from './jobs/move-timers.ts';
+import { movedBy, moveTimers } from './grid/move-timers.ts';
 import type { SplitParts } from './splits/split-parts.ts';
 
 /** Sets the clock forward or back to `nowMs`. Reads all rows, but is rarely needed. */

@@ -2,7 +2,7 @@
 import { listedWaitersMax } from '../../../base/limits.ts';
 import { compareRanked, isBefore } from '../search/ranked-list.ts';
 import type { FairShare } from '../wait-queue/fair-shares.ts';
-import type { Waiter } from '../wait-queue/lane.ts';
+import type { Waiter } from '../wait-queue/waiter-lane.ts';
 import { TransactionWaiter } from '../waiting-transactions/transaction-waiter.ts';
 
 /** Only the keys that come first can have the first waiters. The others are dropped whenever there are this many. */

@@ -15,7 +15,7 @@ import { rowBytes } from '../search/comparison-costs.ts';
 import { everything, mayOverlap } from '../search/conditions.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import type { Takes } from '../tuples/takes.ts';
-import type { Waiter } from '../wait-queue/lane.ts';
+import type { Waiter } from '../wait-queue/waiter-lane.ts';
 import type { JobWaiters } from '../waiting-transactions/job-waiters.ts';
 import { withoutBounds } from '../waiting-transactions/needs.ts';
 import { compileBytes, TransactionWaiter } from '../waiting-transactions/transaction-waiter.ts';

@@ -13,9 +13,9 @@ import { rejected } from '../../../schema/rejections.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { mayOverlap } from '../search/conditions.ts';
-import { demandOfIncrement } from '../wait-queue/lane.ts';
 import type { Amount } from '../wait-queue/pending-amounts.ts';
 import { aheadOf, type Reservation } from '../wait-queue/reservations.ts';
+import { demandOfIncrement } from '../wait-queue/waiter-lane.ts';
 import {
   afterEarlier,
   amountOf,

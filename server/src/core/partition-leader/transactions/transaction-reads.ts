@@ -63,8 +63,8 @@ import { type FreeMatches, FreeMatchFinder } from '../tuples/free-match-finder.t
 import { rankOf } from '../tuples/offer-rank.ts';
 import { type KeyedRow, knownCount, lookUp } from '../tuples/reads.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
-import { demandOf } from '../wait-queue/lane.ts';
 import { aheadOf, type Reservation, type Scope } from '../wait-queue/reservations.ts';
+import { demandOf } from '../wait-queue/waiter-lane.ts';
 import { namesStrictTag, withoutBounds } from '../waiting-transactions/needs.ts';
 import { fingerprintOf } from '../waiting-transactions/waiter-searches.ts';
 import type { Visitor, WaitingTransactions } from '../waiting-transactions/waiting-transactions.ts';

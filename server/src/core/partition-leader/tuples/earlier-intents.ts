@@ -12,7 +12,7 @@ import { noRow } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { awaitIntents } from '../context/park-call.ts';
 import { mayOverlap } from '../search/conditions.ts';
-import { WaitingTake } from './waiting-calls.ts';
+import { WaitingTake } from './waiting-takes-and-reads.ts';
 
 /** An intent that a take must wait for, unless it needs only older tuples. */
 export interface EarlierIntent {

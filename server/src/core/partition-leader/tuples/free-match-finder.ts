@@ -12,8 +12,8 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { awaitClient } from '../context/park-call.ts';
 import { QueueWalk } from '../search/job-queues/queue-walk.ts';
 import { type KnownMatches, listed, type RowFilter, Walk } from '../search/walk.ts';
-import { type Fit, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
 import type { IsAhead } from '../wait-queue/reservations.ts';
+import { type Fit, type Waiter, wholeTuples } from '../wait-queue/waiter-lane.ts';
 import { earlierIntent } from './earlier-intents.ts';
 
 /** How many tuples `newest` reads at most, because no index helps it. A worker can claim about as many. */

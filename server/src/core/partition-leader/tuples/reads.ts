@@ -35,7 +35,7 @@ import type { SearchCaller } from '../search/searches.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
 import { type IntentWait, IntentWaits, type WaitEnd } from './intent-waits.ts';
 import { accepts, SkippedTuples } from './skipped-tuples.ts';
-import { WaitingCall } from './waiting-calls.ts';
+import { WaitingCall } from './waiting-takes-and-reads.ts';
 
 /** Reads of the same tuple share a copy if it has at least this many bytes. */
 const sharedBytesMin = 16 * 1_024;

@@ -46,8 +46,8 @@ import { awaitIntents, queuesOfSpace } from '../context/park-call.ts';
 import type { Settle } from '../context/ports.ts';
 import { rowBytes } from '../search/comparison-costs.ts';
 import { isBefore } from '../search/ranked-list.ts';
-import type { Fit, Service, Waiter } from '../wait-queue/lane.ts';
 import { type IsAhead, noScope } from '../wait-queue/reservations.ts';
+import type { Fit, Service, Waiter } from '../wait-queue/waiter-lane.ts';
 import { earlierIntent } from './earlier-intents.ts';
 import { endingJobs, isMisfit } from './ending-jobs.ts';
 import { type FreeMatches, FreeMatchFinder, judgeForTake } from './free-match-finder.ts';
@@ -59,7 +59,7 @@ import {
   type WaiterState,
   WaitingTake,
   WaitingTakes,
-} from './waiting-calls.ts';
+} from './waiting-takes-and-reads.ts';
 
 /**
  * An offer lasts at least this long, in ms (protocol W3). Much longer than a usual round trip.

@@ -6,7 +6,7 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { aheadOf } from '../wait-queue/reservations.ts';
 import { ageOfNow, type ChangeProposer, type SentChange } from './change-proposer.ts';
 import type { Takes } from './takes.ts';
-import type { WaitingTake } from './waiting-calls.ts';
+import type { WaitingTake } from './waiting-takes-and-reads.ts';
 
 export class Writes {
   readonly #context: LeaderContext;

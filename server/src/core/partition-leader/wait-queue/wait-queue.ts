@@ -15,10 +15,10 @@ import type { Queues } from '../search/job-queues/queues.ts';
 import { compareRanked } from '../search/ranked-list.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
 import type { FairShare } from './fair-shares.ts';
-import { type Demand, Lane, type Waiter, wholeTuples } from './lane.ts';
 import type { Locks } from './locks.ts';
 import { meets } from './number-bounds.ts';
 import type { PendingAmounts } from './pending-amounts.ts';
+import { type Demand, Lane, type Waiter, wholeTuples } from './waiter-lane.ts';
 
 /** Finding the waiter for one job costs about as much as the searches of this many lanes. */
 const lanesPerHead = 4;

@@ -2,7 +2,7 @@
  * Notices when woken jobs do not arrive, because their workers are gone or busy (protocol Q5). One worker would claim
  * the jobs of a group in turn, so while the first is missing, waking the others cannot help.
  */
-import type { Lane } from '../wait-queue/lane.ts';
+import type { Lane } from '../wait-queue/waiter-lane.ts';
 import type { TransactionWaiter } from './transaction-waiter.ts';
 
 /** A woken waiter has this long to arrive, in ms, and twice the time that its handler has needed before. */

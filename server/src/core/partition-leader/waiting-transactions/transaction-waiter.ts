@@ -17,6 +17,8 @@ import { rowBytes } from '../search/comparison-costs.ts';
 import type { Link, Ranked } from '../search/ranked-list.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import type { FairShare } from '../wait-queue/fair-shares.ts';
+import { type Threshold, thresholdOf } from '../wait-queue/number-bounds.ts';
+import type { Reservation, WokenWaiter } from '../wait-queue/reservations.ts';
 import {
   type Demand,
   demandOf,
@@ -25,9 +27,7 @@ import {
   type Service,
   type Waiter,
   wholeTuples,
-} from '../wait-queue/lane.ts';
-import { type Threshold, thresholdOf } from '../wait-queue/number-bounds.ts';
-import type { Reservation, WokenWaiter } from '../wait-queue/reservations.ts';
+} from '../wait-queue/waiter-lane.ts';
 import { afterEarlier, amountOf, matches, withoutAmounts, withoutBounds } from './needs.ts';
 
 /** Compiling a template costs as much as comparing this many bytes, and its own size. */

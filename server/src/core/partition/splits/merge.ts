@@ -14,11 +14,11 @@ import {
 } from '../../../schema/gen/snapshot.ts';
 import { existingKeys } from '../grid/apply-definition.ts';
 import { addJobTags, type Defined } from '../grid/definition-table.ts';
+import { movedBy, moveTimers } from '../grid/move-timers.ts';
 import { allKeys } from '../grid/recent-takes.ts';
 import { UniqueKeys } from '../grid/unique-keys.ts';
 import { loadedJob } from '../jobs/job.ts';
 import { endSession } from '../jobs/job-life.ts';
-import { movedBy, moveTimers } from '../jobs/move-timers.ts';
 import { resultBytes } from '../sessions/sessions.ts';
 import type { Row } from '../store/rows.ts';
 import { writeTuple } from '../tuples/write.ts';

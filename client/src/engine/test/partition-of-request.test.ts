@@ -4,7 +4,7 @@ import test from 'ava';
 import { tupleBytes } from '../../calls/request-fields.ts';
 import { toComplete, toDelete, toIncrement, toPut, toWrites } from '../../transactions/changes.ts';
 import { t as formal, PreparedTemplate } from '../../tuples/template.ts';
-import { Placement } from '../placement.ts';
+import { Placement } from '../partition-of-request.ts';
 
 const placement = new Placement(new Layout({ id: 1, routing: new Routing('jobs', true) }, 16, []));
 const pinned = new PreparedTemplate(['job', 7, formal.any]).encode();

@@ -9,10 +9,10 @@ import {
 } from '@tuplet/proto';
 import type { TimestampMs } from '../../../base/ids.ts';
 import { outageMsMax } from '../../../base/limits.ts';
-import type { GridParts } from '../grid/definition-table.ts';
+import { deadlineOf } from '../jobs/job-life.ts';
 import { endOf } from '../store/deadlines.ts';
 import type { Row } from '../store/rows.ts';
-import { deadlineOf } from './job-life.ts';
+import type { GridParts } from './definition-table.ts';
 
 const any: MatcherSpec = { kind: 'any' };
 const cron: MatcherSpec = { kind: 'formal', formal: Kind.STRING };

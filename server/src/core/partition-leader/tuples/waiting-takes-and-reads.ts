@@ -8,9 +8,9 @@ import type { LeaderBasics } from '../context/leader-basics.ts';
 import type { Link } from '../search/ranked-list.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import { type IndexEntry, placesBytes, type Waiting } from '../search/waiting-index.ts';
-import { type Lane, type Service, type Waiter, wholeTuples } from '../wait-queue/lane.ts';
 import { type Threshold, thresholdOf } from '../wait-queue/number-bounds.ts';
 import type { Reservation } from '../wait-queue/reservations.ts';
+import { type Lane, type Service, type Waiter, wholeTuples } from '../wait-queue/waiter-lane.ts';
 
 /**
  * `waiting`: in the wait queue. `paused`: gets no tuples until it registers again, its search ends, or it can try
