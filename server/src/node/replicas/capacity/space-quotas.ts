@@ -1,6 +1,6 @@
 /** Enforces the quotas of spaces, whose use is spread over partitions and nodes. */
 
-import type { PartitionId, SpaceId } from '../../../base/ids.ts';
+import type { LogIndex, PartitionId, SpaceId } from '../../../base/ids.ts';
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import { noRow } from '../../../core/partition/store/rows.ts';
@@ -114,12 +114,12 @@ export class Quotas {
   }
 
   /** Call it when a local leader proposes an entry, if any space has quotas. */
-  proposes(to: Proposed, command: Command, state: PartitionState): void {
+  proposes(to: Proposed, index: LogIndex, command: Command, state: PartitionState): void {
     const space = spaceOf(command);
     const quotas = space === undefined ? undefined : this.#options.cluster.quotas.get(space);
     const growth = quotas === undefined ? undefined : growthOf(command, state);
     if (space === undefined || quotas === undefined || growth === undefined) return;
-    to.add(space, command, growth);
+    to.add(space, index, growth);
     this.#wrote(space, quotas, growth.writes);
   }
 
@@ -245,15 +245,15 @@ export class Quotas {
 export class Proposed {
   /** `tuples` and `bytes`: of entries in flight. `writes`: since the last report. */
   readonly #spaces = new Map<SpaceId, { -readonly [Each in keyof Growth]: number }>();
-  readonly #inFlight = new WeakMap<Command, Growth>();
+  readonly #inFlight = new Map<LogIndex, readonly [SpaceId, Growth]>();
 
   of(space: SpaceId): TupleUse {
     return this.#spaces.get(space) ?? nothing;
   }
 
-  add(space: SpaceId, command: Command, growth: Growth): void {
+  add(space: SpaceId, index: LogIndex, growth: Growth): void {
     const { tuples, bytes, writes } = growth;
-    this.#inFlight.set(command, growth);
+    this.#inFlight.set(index, [space, growth]);
     const sum = this.#spaces.get(space) ?? { ...nothing };
     this.#spaces.set(space, sum);
     sum.tuples += tuples;
@@ -261,11 +261,10 @@ export class Proposed {
     sum.writes += writes;
   }
 
-  /** Call it when an entry of this leadership was applied. */
-  applied(command: Command): void {
-    const space = spaceOf(command);
+  applied(index: LogIndex): void {
+    const [space, growth] = this.#inFlight.get(index) ?? [];
+    this.#inFlight.delete(index);
     const sum = space === undefined ? undefined : this.#spaces.get(space);
-    const growth = this.#inFlight.get(command);
     if (sum === undefined || growth === undefined) return;
     // The quota may have been removed and set again meanwhile.
     sum.tuples = Math.max(0, sum.tuples - growth.tuples);

@@ -577,7 +577,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
     this.#state.tuples.comparisons.beginWork(this.#state.limits.comparedBytesMax);
     const outcome = applyOrStop(this.#state, index, entry, this.#hooks);
     if (outcome === undefined) return;
-    if (entry.settle !== undefined) this.proposed?.applied(entry.command);
+    this.proposed?.applied(index);
     if (!this.isDamaged) this.#lead((leader) => leader.applied(index, entry, outcome));
     const { kind } = entry.command;
     if (kind === 'split' || kind === 'close' || kind === 'merge') this.#changeApplied();
@@ -709,7 +709,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
         const logged = this.#log(command, settle);
         if (map.quotas.size === 0) return;
         this.proposed ??= new Proposed();
-        this.#hooks.quotas?.proposes(this.proposed, logged, this.#state);
+        const index = this.replica.log.lastIndex as LogIndex;
+        this.#hooks.quotas?.proposes(this.proposed, index, logged, this.#state);
       },
       merge: (command) => this.#beginChange(command, this.#nowMs),
       // A partition can also have more tuples than it can address.

@@ -10,6 +10,7 @@ import { deletion } from '../../../../core/partition/test/testing-changes.ts';
 import type { Growth } from '../../../../core/partition-leader/context/growth.ts';
 import type { MapOutcome } from '../../../../schema/gen/coordination.ts';
 import type { SpaceQuotas, Split } from '../../../../schema/gen/map.ts';
+import { levels } from '../../../../schema/levels.ts';
 import { Quotas, type QuotasOptions } from '../space-quotas.ts';
 
 const p1 = 1 as PartitionId;
@@ -50,6 +51,17 @@ async function write(cluster: HostCluster, partition: PartitionId, count: number
   router.detach();
   return accepted;
 }
+
+test.serial(
+  'applied entries no longer count as in flight while the level is not the newest [10.10]',
+  async (t) => {
+    const cluster = await start({ tuplesMax: 10 });
+    const { levelMax } = levels;
+    Object.assign(levels, { levelMax: levelMax + 1 });
+    t.teardown(() => Object.assign(levels, { levelMax }));
+    t.deepEqual([await write(cluster, p1, 6), await write(cluster, p1, 6)], [6, 4]);
+  },
+);
 
 test('the tuples on all nodes count, and none count twice when leaders change [10.11]', async (t) => {
   const cluster = await start({ tuplesMax: 100 });
