@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
-from functools import reduce
+from functools import cache, reduce
 from itertools import product
 from operator import getitem
 from typing import Any, TypeVar
@@ -14,14 +14,14 @@ Path = tuple[Any, ...]
 
 _Answer = TypeVar("_Answer")
 
-_Leaf = tuple[str, Any]
-"""A plain value inside an element, with its path."""
-
 _Unpaired = dict[int, dict[str, Any]]
 """The elements without a partner: by position, their plain values by path."""
 
 _SHAPE_PAIRS_MAX = 256
 """Each pair of shapes costs a pass over their elements."""
+
+_ALONE_MAX = 4
+"""So many elements are validated alone. A validator may filter some of them out."""
 
 LOST_KEY = "\0lost"
 """Marks an element that could not be matched to a stored one with unknown keys. Writing it fails."""
@@ -40,8 +40,12 @@ def sources_of(
     known = {name for leaves in outputs.values() for name in leaves}
     has_unknown = any(leaves.keys() - known for leaves in inputs.values())
 
-    def identifies(leaf: _Leaf) -> bool:
-        return not (has_unknown and probe.may_be_position(leaf, stored, path))
+    @cache
+    def is_position(name: str) -> bool:
+        return probe.may_be_position(name, [each.get(name) for each in outputs.values()], stored, path)
+
+    def identifies(name: str) -> bool:
+        return not (has_unknown and is_position(name))
 
     sources = _paired_by_values(dict(inputs), dict(outputs), identifies)
 
@@ -58,7 +62,7 @@ def sources_of(
         inputs[at].keys() - (outputs[at].keys() if seems_in_order else known) - {""}
         for at in inputs.keys() - sources.values()
     )
-    if seems_in_order and (not can_lose or probe.keeps_order(stored, output, path)):
+    if seems_in_order and (not can_lose or probe.keeps_order(stored, output, path, is_position)):
         return stored
     return [
         stored[sources[at]] if at in sources else _lost_source(each) if can_lose else None
@@ -82,14 +86,16 @@ class ListProbe:
         # Lists whose paths differ only in indexes share an answer, because each costs a validation.
         self._answers: dict[tuple[str | None, ...], Any] = {}
 
-    def keeps_order(self, stored: list[Any], output: list[Any], path: Path) -> bool:
+    def keeps_order(
+        self, stored: list[Any], output: list[Any], path: Path, is_position: Callable[[str], bool]
+    ) -> bool:
         """Whether rotating the input rotates the output."""
 
         def is_same(*elements: Any) -> bool:
             given, expected, found = (dict(_leaves(each)) for each in elements)
             # Defaults can be random, so only stored values are compared.
-            changed = (leaf for leaf in expected.items() - found.items() if leaf[0] in given)
-            return all(self.may_be_position(leaf, stored, path) for leaf in changed)
+            changed = (name for name, _ in expected.items() - found.items())
+            return all(given.get(name) is None or is_position(name) for name in changed)
 
         def ask() -> bool:
             other = self._output_for(_rotated(stored), stored, path)
@@ -98,20 +104,23 @@ class ListProbe:
         # Equal elements would show nothing, and a sort leaves them in order.
         return _rotated(output) == output or self._once("keeps_order", path, ask)
 
-    def may_be_position(self, leaf: _Leaf, stored: list[Any], path: Path) -> bool:
-        """If so, two elements have the same value there when each is alone."""
+    def may_be_position(self, name: str, values: list[Any], stored: list[Any], path: Path) -> bool:
+        """Whether the values at a path of the output's elements may come from their positions."""
 
         def alone() -> list[dict[str, Any]]:
-            outputs = (self._output_for([each], stored, path) for each in (stored[0], stored[-1]))
+            outputs = (self._output_for([each], stored, path) for each in stored[:_ALONE_MAX])
             return [dict(_leaves(output[0])) for output in outputs if output]
 
-        if len(stored) < 2:
+        if len(stored) < 2 or len(set(values)) < len(values):
             return False
-        name, value = leaf
-        ends = self._once("alone", path, alone)
-        if len(ends) < 2:
-            return isinstance(value, int)
-        return name in ends[0] and ends[0][name] == ends[1].get(name)
+        singles = self._once("alone", path, alone)
+        if len(singles) >= 2:
+            # Elements that are alone all have the first position.
+            return name in singles[0] and singles[0][name] == singles[1].get(name)
+        if not all(isinstance(each, int) for each in values):
+            return False
+        steps = {after - before for before, after in zip(values, values[1:])}
+        return len(steps) <= 1 and all(step > 0 for step in steps)
 
     def _once(self, question: str, path: Path, ask: Callable[[], _Answer]) -> _Answer:
         name = (question, *(step if isinstance(step, str) else None for step in path))
@@ -141,7 +150,7 @@ def _replaced(value: Any, old: list[Any], new: list[Any]) -> Any:
 
 
 def _paired_by_values(
-    before: _Unpaired, after: _Unpaired, identifies: Callable[[_Leaf], bool]
+    before: _Unpaired, after: _Unpaired, identifies: Callable[[str], bool]
 ) -> dict[int, int]:
     """The stored position for each position in the output."""
     sources: dict[int, int] = {}
@@ -156,7 +165,7 @@ def _paired_by_values(
     # The validator has changed a value of each remaining element.
     unique_before = _unique_leaves(before)
     for leaf, at in _unique_leaves(after).items():
-        if leaf in unique_before and identifies(leaf):
+        if leaf in unique_before and identifies(leaf[0]):
             pair(unique_before[leaf], at)
     if len(before) == len(after) == 1:
         pair(min(before), min(after))

@@ -5,7 +5,6 @@ import { isRecord } from './value.ts';
 
 /** The values inside an element that contain no others, by their paths. As text, so that 5 equals 5n. */
 type Leaves = ReadonlyMap<string, string>;
-type Leaf = readonly [path: string, text: string];
 /** The elements without a partner, by their positions. */
 type Unpaired = Map<number, Leaves>;
 
@@ -17,6 +16,8 @@ interface Shape {
 
 /** Each pair of an input's and an output's shape costs a pass over their elements. */
 const shapePairsMax = 256;
+/** So many elements are given to the schema alone. It may filter some of them out. */
+const aloneMax = 4;
 
 /** Marks an element that could not be matched to an input with unknown keys. Writing it back fails. */
 export const lostKey = '\0lost';
@@ -38,7 +39,8 @@ export function sourcesOf(
   const [inputs, outputs] = [input.map(leavesOf), output.map(leavesOf)];
   const known = new Set(outputs.flatMap((leaves) => [...leaves.keys()]));
   const hasUnknown = inputs.some((leaves) => [...leaves.keys()].some((path) => !known.has(path)));
-  const identifies = (leaf: Leaf): boolean => !hasUnknown || !mayBePosition(leaf, input, probe);
+  const isPosition = positionTest(input, outputs, probe);
+  const identifies = (path: string): boolean => !hasUnknown || !isPosition(path);
   const paired = pairedByValues(new Map(inputs.entries()), new Map(outputs.entries()), identifies);
   const equalLeaves = (sourceOf: (at: number) => number | undefined): number =>
     outputs.reduce((sum, leaves, at) => {
@@ -56,7 +58,7 @@ export function sourcesOf(
     const kept = (seemsInOrder && outputs[at]) || known;
     return !used.has(at) && [...leaves.keys()].some((path) => path !== '' && !kept.has(path));
   });
-  if (seemsInOrder && (!canLose || keepsOrder(input, output, probe))) return input;
+  if (seemsInOrder && (!canLose || keepsOrder(input, output, probe, isPosition))) return input;
   return output.map((each, at) => {
     const source = sources.get(at);
     if (source !== undefined) return input[source];
@@ -64,14 +66,30 @@ export function sourcesOf(
   });
 }
 
-/** Whether a value may come from the position of its element. Then two elements have the same one when each is alone. */
-function mayBePosition([path, text]: Leaf, input: readonly unknown[], probe: ListProbe): boolean {
-  if (input.length < 2) return false;
-  const [first, last] = probe.once('alone', () =>
-    [input[0], input.at(-1)].map((each) => probe.outputFor([each])?.map(leavesOf)[0]),
-  );
-  if (first === undefined || last === undefined) return Number.isInteger(Number(text));
-  return first.has(path) && first.get(path) === last.get(path);
+/** Returns a function that tells whether the schema may write each element's position at a path. */
+function positionTest(
+  input: readonly unknown[],
+  outputs: readonly Leaves[],
+  probe: ListProbe,
+): (path: string) => boolean {
+  const answers = new Map<string, boolean>();
+  const ask = (path: string): boolean => {
+    const texts = outputs.map((leaves) => leaves.get(path));
+    if (input.length < 2 || new Set(texts).size < texts.length) return false;
+    const [one, other] = probe.once('alone', () =>
+      input.slice(0, aloneMax).flatMap((each) => probe.outputFor([each])?.map(leavesOf) ?? []),
+    );
+    // Elements that are alone all have the first position.
+    if (one && other) return one.has(path) && one.get(path) === other.get(path);
+    const [first = 0, second = first + 1] = texts.map(Number);
+    return (
+      second > first && texts.every((text, at) => Number(text) === first + at * (second - first))
+    );
+  };
+  return (path) => {
+    if (!answers.has(path)) answers.set(path, ask(path));
+    return answers.get(path) === true;
+  };
 }
 
 /** Whether rotating the input rotates the output. Defaults can be random, so only stored values are compared. */
@@ -79,6 +97,7 @@ function keepsOrder(
   input: readonly unknown[],
   output: readonly unknown[],
   probe: ListProbe,
+  isPosition: (path: string) => boolean,
 ): boolean {
   // Equal elements would show nothing, and a sort leaves them in order.
   if (isDeepStrictEqual(rotated(output), output)) return true;
@@ -90,9 +109,9 @@ function keepsOrder(
     return rotated(output).every((each, at) =>
       [...leavesOf(each)].every(
         ([path, text]) =>
-          !stored[at]?.has(path) ||
+          (stored[at]?.get(path) ?? 'null') === 'null' ||
           found[at]?.get(path) === text ||
-          mayBePosition([path, text], input, probe),
+          isPosition(path),
       ),
     );
   });
@@ -115,7 +134,7 @@ function lostSource(output: unknown): unknown {
 function pairedByValues(
   before: Unpaired,
   after: Unpaired,
-  identifies: (leaf: Leaf) => boolean,
+  identifies: (path: string) => boolean,
 ): ReadonlyMap<number, number> {
   const sources = new Map<number, number>();
   const pair = (from: number, to: number): void => {
@@ -126,8 +145,8 @@ function pairedByValues(
   };
   for (const [from, to] of agreeing(before, after)) pair(from, to);
   // The schema has changed a value of each remaining element.
-  for (const [from, to, leaf] of sharingUniqueLeaf(before, after))
-    if (identifies(leaf)) pair(from, to);
+  for (const [from, to, path] of sharingUniqueLeaf(before, after))
+    if (identifies(path)) pair(from, to);
   if (before.size === 1 && after.size === 1)
     pair(Math.min(...before.keys()), Math.min(...after.keys()));
   return sources;
@@ -174,7 +193,7 @@ function byShape(elements: Unpaired): Shape[] {
 function* sharingUniqueLeaf(
   before: Unpaired,
   after: Unpaired,
-): Generator<readonly [number, number, Leaf]> {
+): Generator<readonly [number, number, string]> {
   const byLeaf = (elements: Unpaired) =>
     grouped(
       [...elements].flatMap(([at, leaves]) => [...leaves].map((leaf) => ({ at, leaf }))),
@@ -183,7 +202,7 @@ function* sharingUniqueLeaf(
   const inputs = byLeaf(before);
   for (const [name, [to, ...others]] of byLeaf(after)) {
     const [from, ...rivals] = inputs.get(name) ?? [];
-    if (from && to && others.length + rivals.length === 0) yield [from.at, to.at, to.leaf];
+    if (from && to && others.length + rivals.length === 0) yield [from.at, to.at, to.leaf[0]];
   }
 }
 

@@ -357,6 +357,15 @@ const lists = {
     [],
     ['a', 'c', 'b'],
   ],
+  'with a minimum length, sorted with ties': [
+    z
+      .array(z.object({ id: z.int(), rank: z.int(), unit: z.string().toLowerCase() }))
+      .min(2)
+      .transform((all) => all.toSorted((one, other) => one.rank - other.rank)),
+    [5, 1, 5].map((rank, id) => ({ id, rank, unit: 'KG', by: 'abc'.charAt(id) })),
+    [],
+    ['b', 'a', 'c'],
+  ],
   'filtered by a value with a default': [
     amounts.transform((all) => all.filter(({ n }) => n > 0)),
     [
