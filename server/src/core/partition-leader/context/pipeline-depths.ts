@@ -16,7 +16,7 @@ import type { LeaderBasics } from './leader-basics.ts';
 /** In a full space or node, even the deepest job can use fewer than so many reserves (semantics 10.4). */
 export const reservesMax = 3;
 /** Within a quota, depths end here. Otherwise a long chain of jobs would begin a shortage with the narrowest reserves. */
-const depthMaxWithRoom = 5;
+const depthMaxWithRoom = 8;
 
 const offsets = new FieldOffsets();
 

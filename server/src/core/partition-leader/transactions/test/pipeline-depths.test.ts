@@ -107,7 +107,7 @@ for (const [depth, answer, depths] of [
 
 for (const [job, result] of [
   [1, 2],
-  [200, 5],
+  [200, 8],
 ] as const)
   test(`within a quota, a job of depth ${job} in another partition has results of depth ${result} [10.4]`, (t) => {
     const [home, there] = [newGroup(1), newGroup(2)];
