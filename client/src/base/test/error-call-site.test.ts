@@ -105,10 +105,10 @@ test('methods that throw are named in the stack, also those of admin and claims'
     const error = await errorOf(async () => call());
     t.is(error.operation, operation);
     t.true(error.message.startsWith(`${operation}: `), error.message);
-    t.true(error.stack?.includes('caller.test'), error.stack);
+    t.true(error.stack?.includes('error-call-site.test'), error.stack);
     t.notRegex(
       error.stack?.split('\n')[1] ?? '',
-      /client\/src\/(?!base\/test\/caller\.test)/,
+      /client\/src\/(?!base\/test\/error-call-site\.test)/,
       error.stack,
     );
   }
