@@ -1,5 +1,5 @@
 /** Deliberate bugs of claims, delays, definitions and outbox messages. See table.ts. */
-import type { Edit, Mutant } from './table.ts';
+import { type Edit, type Mutant, tested } from './table.ts';
 
 const settle = 'server/dist/src/core/partition/settle.js';
 const life = 'server/dist/src/core/partition/jobs/job-life.js';
@@ -135,11 +135,14 @@ const definitions: readonly Mutant[] = [
     'freeSlots(perKey, begun)',
     'freeSlots(perKey, key.reserved)',
   ),
-  one(
-    'only the first tag of a shared definition has its queue',
-    queuesOfLeader,
-    '({ definition }) => definition.tags)',
-    '({ definition }) => definition.tags.slice(0, 1))',
+  tested(
+    'server/dist/src/core/partition-leader/search/test/queues.test.js',
+    one(
+      'only the first tag of a shared definition has its queue',
+      queuesOfLeader,
+      '({ definition }) => definition.tags)',
+      '({ definition }) => definition.tags.slice(0, 1))',
+    ),
   ),
   one(
     'a take ignores that its tag is shared fairly',

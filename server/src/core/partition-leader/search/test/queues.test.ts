@@ -433,3 +433,17 @@ for (const built of ['queue', 'index of a template'])
     for (let turns = 0; turns < 50; turns += 1) group.commit();
     t.like(group.take('result'), [{ call: 2 }]);
   });
+
+test('all tags of a shared definition count towards its limit [7.13]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  define(group, 'job', { tags: ['job', 'mail'], perKey: { ...noLimit, atOnce: 1 } });
+  put(group, newTuple('job', 1), newTuple('mail', 1));
+  for (const [at, tag] of ['job', 'mail'].entries()) {
+    const matching = template(tag, any);
+    const asked = query(matching, { claim });
+    group.receive(1, take(group, operation(session, at + 1), matching, { query: asked }));
+    group.settle();
+  }
+  t.is(group.take('result').flatMap(handed).length, 1);
+});
