@@ -165,6 +165,8 @@ export async function runDamages(
 ): Promise<readonly string[]> {
   const random = new Prng(seed, 'damage');
   let damagedMs = 0;
+  // A node exits if the log that it writes to is changed (decision 0030). Like systemd, this starts it again.
+  const exiting = new Set<number>();
   const cluster = await ServerCluster.start(3, {
     folder: base,
     script: scrubbingScript,
@@ -173,6 +175,7 @@ export async function runDamages(
     log: (node, text) => {
       appendFileSync(join(base, `node-${node}.log`), text);
       if (/is damaged(?!.*"alarm")/.test(text)) damagedMs = performance.now();
+      if (text.includes('was removed, moved or replaced')) exiting.add(node);
     },
   });
   const client = await connect(cluster.url(), { sessionLeaseMs: 120_000 });
@@ -189,6 +192,8 @@ export async function runDamages(
       while (performance.now() - damagedMs < quietMs || !(await isComplete(client))) {
         if (performance.now() - beganMs > healMsMax) return ['the cluster has not healed'];
         await sleep(200);
+        for (const [at, node] of cluster.nodes.entries())
+          if (!node.signal('SIGCONT') && exiting.delete(at + 1)) await node.restart();
       }
     }
     await load.stop();
