@@ -51,6 +51,8 @@ export interface ClusterNodeOptions {
 
 /** See the top of the file. */
 export class ClusterNode {
+  /** What the node has reported as lost. */
+  readonly losses: string[] = [];
   readonly id: number;
   readonly disk: SimDisk;
   readonly skew: ClockSkew;
@@ -128,8 +130,10 @@ export class ClusterNode {
       },
       onWarning: this.#options.onWarning,
       onBug: this.#options.onBug ?? rethrow,
-      onEvent: ({ kind }) =>
-        assert(kind !== 'contradiction', 'no message may contradict committed entries'),
+      onEvent: (event) => {
+        assert(event.kind !== 'contradiction', 'no message may contradict committed entries');
+        if (event.kind === 'loss') this.losses.push(event.message);
+      },
     });
     if (!process.alive) return;
     const receive = host.receiveRaft.bind(host);

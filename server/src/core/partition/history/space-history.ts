@@ -66,6 +66,7 @@ export class SpaceHistory {
   /** Size of the closed blocks, and of those among them that are in memory. */
   #closedBytes = 0;
   #unspilledBytes = 0;
+  #missingCount = 0;
   /** The open block. Bytes are only added, so that views of it stay valid. */
   #writer = newWriter();
   #open = { first: 1, count: 0, firstMs: 0, lastMs: 0 };
@@ -113,7 +114,12 @@ export class SpaceHistory {
     return this.#unspilledBytes;
   }
 
-  /** These blocks, the oldest first. */
+  /** Whether this replica has no copy of some block. */
+  get isIncomplete(): boolean {
+    return this.#missingCount > 0;
+  }
+
+  /** The closed blocks that are still in memory, the oldest first. */
   unspilled(): readonly Block[] {
     const found: Block[] = [];
     for (let [at, left] = [this.#blocks.length - 1, this.#unspilledBytes]; left > 0; at -= 1) {
@@ -268,6 +274,7 @@ export class SpaceHistory {
   #kept(block: Block): Block {
     const { place, size } = block;
     this.#closedBytes += size;
+    if (place.jobs === undefined) this.#missingCount += 1;
     if (place.kind === 'memory') this.#unspilledBytes += size;
     else
       for (const address of [place.jobs, place.filter]) if (address) this.#state.files.use(address);
@@ -276,6 +283,7 @@ export class SpaceHistory {
 
   #release({ place, size }: Block): void {
     this.#closedBytes -= size;
+    if (place.jobs === undefined) this.#missingCount -= 1;
     if (place.kind === 'memory') this.#unspilledBytes -= size;
     else
       for (const address of [place.jobs, place.filter])

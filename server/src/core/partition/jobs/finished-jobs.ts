@@ -63,6 +63,12 @@ export class FinishedJobs {
     return bytes;
   }
 
+  /** Whether this replica has no copy of some block. */
+  get isIncomplete(): boolean {
+    for (const history of this.#spaces.values()) if (history.isIncomplete) return true;
+    return false;
+  }
+
   /** Whether the space of a tuple has a history. */
   keeps(row: Row): boolean {
     return this.#spaces.size > 0 && this.#spaces.has(this.#state.tuples.rows.space(row));

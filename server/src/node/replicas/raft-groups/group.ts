@@ -187,6 +187,8 @@ export abstract class Group<Command, Outcome = unknown> {
    * data folder if they support this level.
    */
   dataLevel: number;
+  /** Whether a repair has brought copies that the newest snapshot may lack. */
+  hasUnsavedCopies = false;
   /** Size of the files that the newest snapshot needs, but the state does not, in bytes. */
   unusedFileBytes = 0;
   /** Size of the files that only the previous snapshot needs, in bytes. */

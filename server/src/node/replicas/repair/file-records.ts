@@ -19,21 +19,26 @@ export interface Spilled {
   readonly size: number;
   /** See `Copy.version`. */
   readonly version: number;
-  /** Its records, first that of the contents. Empty for a block that is known to be lost. */
+  /** Its records, first that of the contents. Empty for a block that this replica lacks. */
   readonly addresses: readonly FileAddress[];
   /** Puts the contents into memory, unless the state no longer needs these records. */
   restore(contents: Uint8Array): void;
-  /** For a block: stops using its records, and returns how many jobs it had. */
+  /** For a block: stops using its records, and returns how many jobs it has. */
   abandon?(): number;
 }
 
 /** Yields all that a state has in files. Yields undefined from time to time, so that the caller can pause. */
 export function* spilledIn(state: PartitionState): Generator<Spilled | undefined> {
-  const { tuples, finished } = state;
+  const { tuples } = state;
   for (let row = 0 as Row; row < tuples.rows.rowCount && tuples.spilledBytes > 0; row++) {
     if (tuples.fileOf(row) !== undefined) yield spilledTuple(state, row);
     else if (row % sliceRows === 0) yield undefined;
   }
+  yield* blocksIn(state);
+}
+
+/** Like `spilledIn`, but only the blocks of finished jobs. */
+export function* blocksIn({ finished }: PartitionState): Generator<Spilled | undefined> {
   for (const history of [...finished.spaces.values()])
     for (const block of [...history.blocks]) yield spilledBlock(history, block);
 }
@@ -66,8 +71,8 @@ function spilledBlock(history: SpaceHistory, block: Block): Spilled | undefined 
       place.jobs === undefined ? [] : [place.jobs, ...(place.filter ? [place.filter] : [])],
     restore: (jobs) => history.move(block, { kind: 'memory', jobs }),
     abandon: () => {
-      if (place.jobs === undefined) return 0;
-      history.move(block, { kind: 'files', jobs: undefined, filter: undefined });
+      if (place.jobs !== undefined)
+        history.move(block, { kind: 'files', jobs: undefined, filter: undefined });
       return count;
     },
   };

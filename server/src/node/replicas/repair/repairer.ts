@@ -5,7 +5,7 @@
 import { manyMax } from '@tuplet/proto';
 import type { Clock } from '../../../base/environment.ts';
 import { placeAt } from '../../../base/file-address.ts';
-import type { PartitionId, TupleId } from '../../../base/ids.ts';
+import type { TupleId } from '../../../base/ids.ts';
 import { tickMs } from '../../../base/limits.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import { votersOf } from '../../../core/raft/configuration.ts';
@@ -17,14 +17,18 @@ import type { HostOptions } from '../context/host-options.ts';
 import type { Groups } from '../raft-groups/groups.ts';
 import type { PartitionGroup } from '../raft-groups/partition-group.ts';
 import { largeMemoryBytesMax } from '../spill/spiller.ts';
-import { copyOf, isCopyOf, type Spilled, spilledIn } from './file-records.ts';
+import { blocksIn, copyOf, isCopyOf, type Spilled, spilledIn } from './file-records.ts';
 
 /** Size of the copies in one answer, in bytes. Calls between the two nodes wait behind it. */
 const batchBytes = 256 * 1_024;
 /** Other work continues after this many items were listed, or after `batchBytes` were read. */
 const sliceItems = 1_024;
+/** How often the node looks for blocks that its replicas lack, in ms. */
+const pollMs = 100;
 /** Pause before the replicas are asked again for what they could not send, in ms. */
 const againMs = 1_000;
+/** For blocks, this pause doubles after each attempt, because nothing waits for them. Its maximum, in ms. */
+const blocksAgainMsMax = 60_000;
 /** How far the copies can be ahead of the node that writes them to files again, in bytes. */
 const unspilledBytesMax = 16 * 1_024 * 1_024;
 
@@ -41,10 +45,19 @@ interface Attempt {
   readonly group: PartitionGroup;
   readonly state: PartitionState;
   readonly lostTuples: TupleId[];
+  /** The jobs of the blocks that no replica can read. */
   lostJobs: number;
   restored: number;
   /** Whether a tuple is still damaged, although a replica may have it. */
   isOpen: boolean;
+}
+
+/** The attempts to get the blocks that a state lacks. */
+interface BlockSearch {
+  readonly againAtMs: number;
+  readonly pauseMs: number;
+  /** How many jobs it has reported as lost. */
+  readonly lostJobs: number;
 }
 
 /** Repairs the partitions of a node. Each has at most one attempt at a time. */
@@ -53,8 +66,10 @@ export class Repairer {
   readonly #options: HostOptions;
   readonly #parts: RepairerParts;
   readonly #running = new Set<PartitionGroup>();
-  /** When each group can try again. */
+  /** When each group can try its damaged files again. */
   readonly #againAtMs = new WeakMap<PartitionGroup, number>();
+  readonly #searches = new WeakMap<PartitionState, BlockSearch>();
+  #pollAtMs = 0;
 
   constructor(options: HostOptions, parts: RepairerParts) {
     this.#clock = options.clock;
@@ -65,16 +80,20 @@ export class Repairer {
   /** Call it after each turn. */
   tick(nowMs: number): void {
     const { groups, storage } = this.#parts;
-    if (storage.files.damaged.size === 0) return;
-    for (const id of storage.files.damaged.keys()) {
-      const group = groups.partition(id as PartitionId);
-      if (group !== undefined && nowMs >= (this.#againAtMs.get(group) ?? 0)) this.repair(group);
-    }
+    if (storage.files.damaged.size === 0 && nowMs < this.#pollAtMs) return;
+    this.#pollAtMs = nowMs + pollMs;
+    for (const group of groups.partitions)
+      if (nowMs >= this.#dueMs(group) && !this.#running.has(group)) this.#start(group);
   }
 
-  /** Starts to repair the group's damaged files, and asks again for the blocks that it has lost. */
-  repair(group: PartitionGroup): void {
-    if (this.#running.has(group)) return;
+  /** Infinity if the replica is complete. A state can also lack blocks because its snapshot did. */
+  #dueMs(group: PartitionGroup): number {
+    if (this.#parts.storage.files.damaged.has(group.id)) return this.#againAtMs.get(group) ?? 0;
+    if (!group.state.finished.isIncomplete) return Number.POSITIVE_INFINITY;
+    return this.#searches.get(group.state)?.againAtMs ?? 0;
+  }
+
+  #start(group: PartitionGroup): void {
     this.#running.add(group);
     this.#repair(group)
       .catch((error: Error) => this.#parts.life.fail(error))
@@ -97,10 +116,26 @@ export class Repairer {
     if (!this.#isCurrent(attempt)) return;
     if (attempt.isOpen) this.#againAtMs.set(group, this.#clock.monotonicMs() + againMs);
     else if (damage !== undefined) this.#finish(attempt, [...damages.keys()]);
-    this.#tell(attempt, damage);
+    if (attempt.restored > 0) group.hasUnsavedCopies = true;
+    this.#continueSearch(attempt, damage !== undefined);
+    if (damage !== undefined) this.#tell(attempt, damage);
   }
 
-  /** Yields what cannot be read from these files, and the blocks that were lost earlier. */
+  /** Plans the next attempt for the blocks that are still missing, and reports new losses. */
+  #continueSearch({ group, state, lostJobs }: Attempt, hadDamage: boolean): void {
+    const last = this.#searches.get(state);
+    const pauseMs =
+      hadDamage || last === undefined ? againMs : Math.min(2 * last.pauseMs, blocksAgainMsMax);
+    const againAtMs = this.#clock.monotonicMs() + pauseMs;
+    const reported = last?.lostJobs ?? 0;
+    if (!state.finished.isIncomplete) this.#searches.delete(state);
+    else this.#searches.set(state, { againAtMs, pauseMs, lostJobs: Math.max(lostJobs, reported) });
+    if (lostJobs <= reported) return;
+    const message = `partition ${group.partition} has lost ${lostJobs} jobs of its histories`;
+    this.#options.onEvent?.({ kind: 'loss', of: 'history', message });
+  }
+
+  /** Yields what cannot be read from these files, and the blocks that the replica lacks. */
   async *#damagedIn(
     attempt: Attempt,
     damages: ReadonlyMap<number, unknown>,
@@ -108,7 +143,7 @@ export class Repairer {
     const { files } = this.#parts.storage;
     const batch: Spilled[] = [];
     let [count, bytes] = [0, 0];
-    for (const spilled of spilledIn(attempt.state)) {
+    for (const spilled of (damages.size > 0 ? spilledIn : blocksIn)(attempt.state)) {
       const suspect = spilled?.addresses.filter((at) => damages.has(placeAt(at).file)) ?? [];
       if (spilled !== undefined && (suspect.length > 0 || spilled.addresses.length === 0)) {
         const isIntact = suspect.every((at) => !(files.peek(at) instanceof FileDamaged));
@@ -161,7 +196,7 @@ export class Repairer {
       }
     }
     for (const spilled of missing) {
-      // A history must not stop its partition. Each check of the files asks for its blocks again.
+      // A history must not stop its partition. Later attempts ask for its blocks again.
       if (spilled.abandon !== undefined) {
         const count = spilled.abandon();
         if (!mayExist.has(spilled)) attempt.lostJobs += count;
@@ -191,19 +226,13 @@ export class Repairer {
     wake(group);
   }
 
-  #tell({ group, restored, lostJobs, isOpen }: Attempt, damage: FileDamaged | undefined): void {
-    const { onWarning, onEvent } = this.#options;
-    const what = `partition ${group.partition}`;
-    const copied = `copied ${restored} tuples or blocks of finished jobs from other replicas`;
-    if (lostJobs > 0)
-      onEvent?.({
-        kind: 'loss',
-        of: 'history',
-        message: `${what} has lost ${lostJobs} jobs of its histories`,
-      });
-    if (damage === undefined) return;
+  #tell({ group, restored, isOpen }: Attempt, { message }: FileDamaged): void {
+    const copied =
+      restored > 0
+        ? `; copied ${restored} tuples or blocks of finished jobs from other replicas`
+        : '';
     const rest = isOpen ? '; waiting for a replica that has the rest' : '';
-    onWarning?.(`${what}: ${damage.message}${restored > 0 ? `; ${copied}` : ''}${rest}`);
+    this.#options.onWarning?.(`partition ${group.partition}: ${message}${copied}${rest}`);
   }
 
   #isCurrent({ group, state }: Attempt): boolean {

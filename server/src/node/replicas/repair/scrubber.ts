@@ -10,7 +10,6 @@ import type { HostOptions } from '../context/host-options.ts';
 import type { AnyGroup, Groups } from '../raft-groups/groups.ts';
 import type { PartitionGroup } from '../raft-groups/partition-group.ts';
 import { spilledIn } from './file-records.ts';
-import type { Repairer } from './repairer.ts';
 
 /** The scrubber pauses after it has read this many bytes. */
 const stepBytes = 256 * 1_024;
@@ -29,7 +28,6 @@ interface ScrubberParts {
   readonly storage: Storage;
   readonly groups: Groups;
   readonly life: HostLife;
-  readonly repairer: Repairer;
   /** Schedules a turn of the loop. */
   wake(group: AnyGroup): void;
 }
@@ -121,12 +119,10 @@ export class Scrubber {
   }
 
   *#recordsOf(group: PartitionGroup): Generator<number> {
-    const { storage, wake, repairer } = this.#parts;
+    const { storage, wake } = this.#parts;
     const { state } = group;
-    let hasLostBlock = false;
     for (const spilled of spilledIn(state)) {
       if (group.isRemoved || group.state !== state) return;
-      hasLostBlock ||= spilled?.addresses.length === 0;
       let bytes = listedBytes;
       for (const address of spilled?.addresses ?? []) {
         const record = storage.files.check(address);
@@ -135,6 +131,5 @@ export class Scrubber {
       }
       yield bytes;
     }
-    if (hasLostBlock) repairer.repair(group);
   }
 }

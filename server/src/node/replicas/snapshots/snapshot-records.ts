@@ -97,8 +97,8 @@ function isUnchanged(reader: Reader, since: number): boolean {
 }
 
 /**
- * Writes the records to files, and replaces them by their addresses. Tuples that the sender has left out
- * come from `own`. `writer` then holds all files that the snapshot needs. The caller owns the chunks.
+ * Writes the records to files, and replaces them by their addresses. What the sender has left out, or lacks
+ * itself, comes from `own`. `writer` then holds all files that the snapshot needs. The caller owns the chunks.
  * Throws DecodeError or DiskError.
  */
 export async function* withAddresses(
@@ -112,7 +112,8 @@ export async function* withAddresses(
   const records: Uint8Array[] = [];
   const positions: number[] = [];
   let recordBytes = 0;
-  let isLeftOut = false;
+  /** Whether the next item has a record. */
+  let itsRecord: 'sent' | 'left out' | 'none' = 'none';
   const blocks = new SavedBlocks();
   const add = (record: Uint8Array): void => {
     writeRawItem(out, ItemField.address, new Uint8Array(addressBytes));
@@ -134,7 +135,10 @@ export async function* withAddresses(
     }
   };
   const addOwnBlock = (): void => {
-    const { address, record } = blocks.own(own?.());
+    const copy = blocks.own(own?.());
+    if (copy === undefined && itsRecord === 'left out')
+      throw malformed('it leaves out finished jobs that this replica does not have');
+    const { address, record } = copy ?? {};
     if (record !== undefined) add(record);
     if (address === undefined) return;
     writer.files.add(placeAt(address).file);
@@ -143,13 +147,18 @@ export async function* withAddresses(
   const items = new ItemStream((field, reader) => {
     const content = contentOf(reader);
     if (field === ItemField.address) throw malformed('it has an address of another node');
-    if (field === ItemField.history) blocks.see(reader);
-    if (isLeftOut && field === ItemField.history) addOwnBlock();
-    else if (isLeftOut) addOwn(reader);
-    isLeftOut = field === ItemField.record && content.length === 0;
-    if (field !== ItemField.record) writeRawItem(out, field, content);
-    else if (isIntact(content)) add(copyOf(content));
-    else if (!isLeftOut) throw malformed('the checksum of a record is wrong');
+    if (field === ItemField.record) {
+      itsRecord = content.length === 0 ? 'left out' : 'sent';
+      if (isIntact(content)) add(copyOf(content));
+      else if (itsRecord === 'sent') throw malformed('the checksum of a record is wrong');
+      return;
+    }
+    if (field === ItemField.history) {
+      blocks.see(reader);
+      if (blocks.needsRecord && itsRecord !== 'sent') addOwnBlock();
+    } else if (itsRecord === 'left out') addOwn(reader);
+    itsRecord = 'none';
+    writeRawItem(out, field, content);
   });
   const flush = async (): Promise<Uint8Array> => {
     const addresses = await snapshots.withReserve(() => writer.append(records));

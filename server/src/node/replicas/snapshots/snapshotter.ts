@@ -100,6 +100,7 @@ interface Begun {
   // What the group had when the snapshot began.
   readonly dataLevel: number;
   readonly installedCount: number;
+  readonly hasUnsavedCopies: boolean;
   readonly configuration: AnyGroup['replica']['configuration'];
   tailBytes: number;
   /** Whether a later one has ended it. */
@@ -215,7 +216,8 @@ export class Snapshotter {
   begin(group: AnyGroup): Promise<OpenSnapshot | undefined> {
     assert(!this.hasBegun(group.id), 'a group must begin one snapshot at a time');
     const { snapshots } = this.#storage;
-    const hasChanged = snapshots.newest(group.id)?.mark.index !== group.appliedIndex;
+    const hasChanged =
+      snapshots.newest(group.id)?.mark.index !== group.appliedIndex || group.hasUnsavedCopies;
     const damage = snapshots.damageOf(group.id);
     if (!hasChanged && damage === undefined) return snapshots.open(group.id);
     const writing = this.#writing;
@@ -287,7 +289,8 @@ export class Snapshotter {
       if (older !== undefined) return () => this.#dropOlder(group, older);
     }
     const awaited = groups.find(
-      (each) => each.replica.log.isSnapshotWanted || this.#isAboveLevel(each),
+      (each) =>
+        each.replica.log.isSnapshotWanted || each.hasUnsavedCopies || this.#isAboveLevel(each),
     );
     const outgrown = groups.find((each) => this.#isOlderOutgrown(each));
     // Snapshots that a follower waits for go first. But on a full disk, the space of an
@@ -547,23 +550,36 @@ export class Snapshotter {
   }
 
   #begin(group: AnyGroup, level: number, opened: Begun['opened']): Begun {
-    const { tailBytes, installedCount, dataLevel } = group;
+    const { tailBytes, installedCount, dataLevel, hasUnsavedCopies } = group;
     const { configuration } = group.replica;
     const beganMs = this.#clock.monotonicMs();
     const cut = group.cut(level);
     // From now on, collects the level of the entries after this snapshot.
     group.dataLevel = level;
+    group.hasUnsavedCopies = false;
     const files = this.#storage.files.named(cut.files ?? []);
     const release = this.#storage.files.hold(files);
-    const then = { dataLevel, installedCount, configuration, tailBytes, files, release };
-    return { group, cut, level, beganMs, ...then, isReplaced: false, hadRoom: false, opened };
+    const then = { dataLevel, installedCount, hasUnsavedCopies, configuration, tailBytes };
+    return {
+      group,
+      cut,
+      files,
+      release,
+      level,
+      beganMs,
+      ...then,
+      isReplaced: false,
+      hadRoom: false,
+      opened,
+    };
   }
 
   /** Frees what a snapshot that was not completed has needed. */
-  #end({ group, cut, release, dataLevel, opened }: Begun): void {
+  #end({ group, cut, release, dataLevel, hasUnsavedCopies, opened }: Begun): void {
     cut.end();
     release();
     group.dataLevel = Math.max(group.dataLevel, dataLevel);
+    group.hasUnsavedCopies ||= hasUnsavedCopies;
     opened?.(undefined);
   }
 

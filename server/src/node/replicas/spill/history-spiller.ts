@@ -2,7 +2,7 @@
  * Moves the closed blocks of histories to files, and keeps them out of snapshots for replicas that already
  * have them. The files of a history have the id of its space as their lane.
  */
-import { malformed, type Reader } from '@tuplet/proto';
+import type { Reader } from '@tuplet/proto';
 import type { FileAddress } from '../../../base/file-address.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { filterOf } from '../../../core/partition/history/block-filter.ts';
@@ -60,7 +60,7 @@ export class SavedBlocks {
     const item = readHistoryItem(reader);
     this.#isFilter = item.kind === 'filter';
     if (item.kind === 'history') this.#space = item.options.space;
-    if (item.kind === 'block') this.#block = item;
+    if (item.kind !== 'filter') this.#block = item.kind === 'block' ? item : undefined;
   }
 
   /** Whether a replica that has applied this entry has the block. */
@@ -68,21 +68,26 @@ export class SavedBlocks {
     return this.#block !== undefined && this.#block.closedAt <= applied;
   }
 
+  /** Whether the last item needs a record: it is a filter, or a block without its jobs. */
+  get needsRecord(): boolean {
+    const { jobs, size = 0 } = this.#block ?? {};
+    return jobs === undefined && size > 0;
+  }
+
   /**
-   * What this replica has in place of a record that was left out: an address, or a new record.
-   * Throws DecodeError if the replica does not know its block.
+   * This replica's copy of the record of the last item: an address, a new record, or neither if its
+   * file was damaged. Undefined if the replica does not know the block.
    */
-  own(state: PartitionState | undefined): {
-    readonly address?: FileAddress | undefined;
-    readonly record?: Uint8Array;
-  } {
+  own(
+    state: PartitionState | undefined,
+  ): { readonly address?: FileAddress | undefined; readonly record?: Uint8Array } | undefined {
     const { first = 0, closedAt } = this.#block ?? {};
     const block: Block | undefined = state?.finished.spaces
       .get(this.#space)
       ?.blockBefore(first + 1);
-    if (block?.first !== first || block.closedAt !== closedAt) {
-      throw malformed('it leaves out finished jobs that this replica does not have');
-    }
+    if (block?.first !== first || block.closedAt !== closedAt) return undefined;
+    // The entry that has tainted a state can have added a placeholder to its block.
+    if (state?.isTainted && closedAt === state.appliedIndex) return undefined;
     const { place } = block;
     if (place.kind === 'files') return { address: this.#isFilter ? place.filter : place.jobs };
     const contents = this.#isFilter ? filterOf(place.jobs) : place.jobs;

@@ -7,6 +7,7 @@ import { HostCluster } from '../../../../../sim/host-cluster.ts';
 import { defaultSpace, HostWorld, operationOf } from '../../../../../sim/host-world.ts';
 import type { ClusterNode } from '../../../../../sim/partition/cluster-node.ts';
 import { Prng } from '../../../../../test/prng.ts';
+import { type FileAddress, placeAt } from '../../../../base/file-address.ts';
 import type { SessionId, TupleId } from '../../../../base/ids.ts';
 import { deletion } from '../../../../core/partition/test/testing-changes.ts';
 import type { HostEvent } from '../../context/host-event.ts';
@@ -288,6 +289,79 @@ test('a node that starts without its files gets its tuples and its history back 
   for (const name of filesOn(node.disk)) node.disk.loseFile(name);
   await cluster.boot(node);
   await checkWhole(t, cluster, numbers(20, 60));
+});
+
+/** Three nodes with 60 blocks of finished jobs, and 60 jobs in files. */
+async function threeWithHistory() {
+  const started = await three();
+  const { cluster, ids } = started;
+  for (const node of cluster.nodes) keepHistory(cluster.host(node));
+  await cluster.run(1_000);
+  await removeAnywhere(cluster, ids);
+  // So many writes that snapshots replace the entries of these jobs.
+  await write(cluster, cluster.router(await cluster.leaderOf(p1)), 60);
+  await cluster.run(5_000);
+  return started;
+}
+
+function historyFiles(cluster: HostCluster, node: ClusterNode): string[] {
+  const history = cluster.host(node).stateOfPartition(p1).finished.spaces.get(defaultSpace);
+  const files = history?.blocks.map(({ place }) => placeAt(place.jobs as FileAddress).file);
+  return filesOn(node.disk).filter((name) => files?.includes(Number(name.split('-')[1])));
+}
+
+/** Restarts a node without the files of its history. */
+async function loseHistory(cluster: HostCluster, node: ClusterNode): Promise<void> {
+  const names = historyFiles(cluster, node);
+  node.crash(true);
+  for (const name of names) node.disk.loseFile(name);
+  await cluster.boot(node);
+}
+
+test('a replica that found no copy of its history gets one soon after another node is back, and keeps it [13.7]', async (t) => {
+  const { cluster, leader, followers } = await threeWithHistory();
+  for (const node of followers) node.crash(true);
+  await loseHistory(cluster, leader);
+  await cluster.run(1_000);
+  t.true(lostBlocks(cluster.host(leader)) > 0);
+  await cluster.boot(...followers);
+  await cluster.run(5_000);
+  t.is(lostBlocks(cluster.host(leader)), 0);
+  for (const node of cluster.nodes) node.crash(true);
+  await cluster.boot(leader);
+  t.is(lostBlocks(cluster.host(leader)), 0, 'its snapshot has the copies');
+});
+
+test('a replica keeps its history if the snapshot of its leader lacks it [13.7]', async (t) => {
+  const { cluster, leader, followers } = await threeWithHistory();
+  const [keeper, other] = followers;
+  keeper.crash(true);
+  for (const node of [leader, other]) await loseHistory(cluster, node);
+  await write(cluster, cluster.router(await cluster.leaderOf(p1)), 200);
+  // The pauses between the attempts grow, so the snapshot arrives before the next one.
+  await cluster.run(40_000);
+  await cluster.boot(keeper);
+  await cluster.run(5_000);
+  t.is(cluster.host(keeper).installedCount(p1), 1);
+  await cluster.run(60_000);
+  t.deepEqual(
+    cluster.nodes.map((node) => lostBlocks(cluster.host(node))),
+    [0, 0, 0],
+  );
+});
+
+test('a history is reported as lost once, when the last replica has answered without a copy [13.7]', async (t) => {
+  const { cluster, leader, followers } = await threeWithHistory();
+  const [last, other] = followers;
+  const names = historyFiles(cluster, last);
+  last.crash(true);
+  for (const node of [leader, other]) await loseHistory(cluster, node);
+  await cluster.run(5_000);
+  t.deepEqual(leader.losses, []);
+  for (const name of names) last.disk.loseFile(name);
+  await cluster.boot(last);
+  await cluster.run(3 * tourMs);
+  t.deepEqual(leader.losses, ['partition 1 has lost 60 jobs of its histories']);
 });
 
 test('random damage on two of three nodes under load loses nothing [4.31]', async (t) => {
