@@ -74,6 +74,22 @@ test('a take that prefers urgent tuples gets them first, although others of the 
   t.deepEqual(pairs.flat(), [7, 8, 1, 2, 3, 4]);
 });
 
+for (const [best, template] of [
+  ['note', m.prefer(['note', 2, m.int], ['note', m.int, m.int])],
+  ['item', m.union(['note', 1, m.int], ['item', m.int, m.int])],
+] as const)
+  test(`a waiting take gets the best ${best} of a write, not its first match [7.7, 7.11]`, async (t) => {
+    const { space, node } = await startHouse(t, { partitions: 1 });
+    await space.define('item', { priority: 2 });
+    const waiting = space.take(template);
+    await node.advance(100);
+    await space.writeMany([
+      ['note', 1, 0],
+      [best, 2, 5],
+    ]);
+    t.deepEqual(await waiting, [best, 2, 5]);
+  });
+
 test('a batch under a limit prefers an urgent tuple to older ones [7.7]', async (t) => {
   const { space } = await startHouse(t);
   await space.define('job', { concurrency: { total: 2 } });

@@ -278,8 +278,10 @@ export class Takes implements Service<WaitingTake> {
 
   serve(waiter: WaitingTake, row: Row): void {
     const { state, queues } = this.#context;
-    const { order, max } = waiter.query;
-    const hasChoice = max > 1 || order !== undefined || queues.queueOf(row) !== undefined;
+    const { query } = waiter;
+    // Tuples that become free together are offered by age.
+    const hasChoice =
+      query.max > 1 || queues.queueOf(row) !== undefined || !isByAge(this.#context, query);
     if (hasChoice) this.#match(waiter);
     else this.#give(waiter, [state.tuples.idOf(row)]);
   }
