@@ -428,6 +428,33 @@ async def test_unknown_keys_do_not_follow_a_position_that_a_validator_renumbers(
         await space.put(await space.get(Cart, 1))
 
 
+async def test_unknown_keys_follow_a_sort_with_ties_that_is_renumbered(space):
+    Line = create_model("Line", id=str, rank=int, at=int)
+
+    def renumbered(lines):
+        in_order = sorted(lines, key=lambda line: line.rank)
+        return [line.model_copy(update={"at": at}) for at, line in enumerate(in_order)]
+
+    Cart = create_model("Cart", id=int, lines=Annotated[list[Line], AfterValidator(renumbered)])
+    await space.define(Cart, key="id", unique=True)
+    lines = [{"id": id, "rank": int(id == "b"), "at": at, "by": id} for at, id in enumerate("abc")]
+    await space.put(("cart", 1, lines))
+    await space.put(await space.get(Cart, 1))
+    assert [line["by"] for line in (await space.get("cart", 1))[2]] == ["a", "c", "b"]
+
+
+async def test_unknown_keys_follow_a_sort_with_ties_in_a_list_with_a_minimum_length(space):
+    Line = create_model("Line", id=int, rank=int, unit=Annotated[str, AfterValidator(str.lower)])
+    by_rank = AfterValidator(lambda lines: sorted(lines, key=lambda line: line.rank))
+    Cart = create_model("Cart", id=int, lines=Annotated[list[Line], Field(min_length=2), by_rank])
+    await space.define(Cart, key="id", unique=True)
+    ranks = enumerate((5, 1, 5))
+    lines = [{"id": id, "rank": rank, "unit": "KG", "by": "abc"[id]} for id, rank in ranks]
+    await space.put(("cart", 1, lines))
+    await space.put(await space.get(Cart, 1))
+    assert [line["by"] for line in (await space.get("cart", 1))[2]] == ["b", "a", "c"]
+
+
 async def test_unknown_keys_follow_a_float_that_was_stored_as_an_int(space):
     Offer = create_model("Offer", price=float)
     by_price = AfterValidator(lambda offers: sorted(offers, key=lambda offer: offer.price))
