@@ -443,6 +443,21 @@ async def test_unknown_keys_follow_a_sort_with_ties_that_is_renumbered(space):
     assert [line["by"] for line in (await space.get("cart", 1))[2]] == ["a", "c", "b"]
 
 
+async def test_elements_that_differ_only_in_their_renumbered_position_keep_their_keys(space):
+    Line = create_model("Line", rank=int, at=int)
+
+    def renumbered(lines):
+        in_order = sorted(lines, key=lambda line: line.rank)
+        return [line.model_copy(update={"at": at}) for at, line in enumerate(in_order)]
+
+    Cart = create_model("Cart", id=int, lines=Annotated[list[Line], AfterValidator(renumbered)])
+    await space.define(Cart, key="id", unique=True)
+    lines = [{"rank": rank, "at": at, "by": "abc"[at]} for at, rank in enumerate((2, 1, 1))]
+    await space.put(("cart", 1, lines))
+    await space.put(await space.get(Cart, 1))
+    assert [line["by"] for line in (await space.get("cart", 1))[2]] == ["b", "c", "a"]
+
+
 async def test_unknown_keys_follow_a_sort_with_ties_in_a_list_with_a_minimum_length(space):
     Line = create_model("Line", id=int, rank=int, unit=Annotated[str, AfterValidator(str.lower)])
     by_rank = AfterValidator(lambda lines: sorted(lines, key=lambda line: line.rank))

@@ -39,9 +39,14 @@ def sources_of(
     inputs, outputs = ({at: dict(_leaves(x)) for at, x in enumerate(y)} for y in (stored, output))
     known = {name for leaves in outputs.values() for name in leaves}
     has_unknown = any(leaves.keys() - known for leaves in inputs.values())
+    renumbered = probe.renumbered_names(stored, output, path) if has_unknown else None
+    for leaves, name in product((*inputs.values(), *outputs.values()), renumbered or ()):
+        leaves.pop(name, None)
 
     @cache
     def is_position(name: str) -> bool:
+        if renumbered is not None:
+            return name in renumbered
         return probe.may_be_position(name, [each.get(name) for each in outputs.values()], stored, path)
 
     def identifies(name: str) -> bool:
@@ -103,6 +108,18 @@ class ListProbe:
 
         # Equal elements would show nothing, and a sort leaves them in order.
         return _rotated(output) == output or self._once("keeps_order", path, ask)
+
+    def renumbered_names(self, stored: list[Any], output: list[Any], path: Path) -> set[str] | None:
+        """The paths at which equal elements get different values. None if they are not allowed."""
+
+        def ask() -> set[str] | None:
+            copies = self._output_for(output[:1] * len(stored), stored, path)
+            if len(copies) < 2:
+                return None
+            one, other = (dict(_leaves(each)) for each in copies[:2])
+            return {name for name, _ in one.items() - other.items()}
+
+        return self._once("copies", path, ask) if output and len(stored) > 1 else None
 
     def may_be_position(self, name: str, values: list[Any], stored: list[Any], path: Path) -> bool:
         """Whether the values at a path of the output's elements may come from their positions."""

@@ -4,7 +4,7 @@ import { isDate } from 'node:util/types';
 import { isRecord } from './value.ts';
 
 /** The values inside an element that contain no others, by their paths. As text, so that 5 equals 5n. */
-type Leaves = ReadonlyMap<string, string>;
+type Leaves = Map<string, string>;
 /** The elements without a partner, by their positions. */
 type Unpaired = Map<number, Leaves>;
 
@@ -39,7 +39,13 @@ export function sourcesOf(
   const [inputs, outputs] = [input.map(leavesOf), output.map(leavesOf)];
   const known = new Set(outputs.flatMap((leaves) => [...leaves.keys()]));
   const hasUnknown = inputs.some((leaves) => [...leaves.keys()].some((path) => !known.has(path)));
-  const isPosition = positionTest(input, outputs, probe);
+  const renumbered =
+    hasUnknown && input.length > 1 ? renumberedPaths(input, output, probe) : undefined;
+  for (const leaves of [...inputs, ...outputs])
+    for (const path of renumbered ?? []) leaves.delete(path);
+  const isPosition = renumbered
+    ? (path: string) => renumbered.has(path)
+    : positionGuess(input, outputs, probe);
   const identifies = (path: string): boolean => !hasUnknown || !isPosition(path);
   const paired = pairedByValues(new Map(inputs.entries()), new Map(outputs.entries()), identifies);
   const equalLeaves = (sourceOf: (at: number) => number | undefined): number =>
@@ -66,8 +72,26 @@ export function sourcesOf(
   });
 }
 
+/** The paths at which the schema gives equal elements different values. Undefined if it allows no equal ones. */
+function renumberedPaths(
+  input: readonly unknown[],
+  output: readonly unknown[],
+  probe: ListProbe,
+): ReadonlySet<string> | undefined {
+  if (output.length === 0) return undefined;
+  return probe.once('copies', () => {
+    const [one, other] =
+      probe
+        .outputFor(input.map(() => output[0]))
+        ?.slice(0, 2)
+        .map(leavesOf) ?? [];
+    if (one === undefined || other === undefined) return undefined;
+    return new Set([...one.keys()].filter((path) => one.get(path) !== other.get(path)));
+  });
+}
+
 /** Returns a function that tells whether the schema may write each element's position at a path. */
-function positionTest(
+function positionGuess(
   input: readonly unknown[],
   outputs: readonly Leaves[],
   probe: ListProbe,

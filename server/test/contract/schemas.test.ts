@@ -357,6 +357,15 @@ const lists = {
     [],
     ['a', 'c', 'b'],
   ],
+  'of elements that differ only in their renumbered position': [
+    z
+      .array(z.object({ rank: z.int(), at: z.int() }))
+      .transform((all) => all.toSorted((one, other) => one.rank - other.rank))
+      .transform((all) => all.map((line, at) => ({ ...line, at }))),
+    [2, 1, 1].map((rank, at) => ({ rank, at, by: 'abc'.charAt(at) })),
+    [],
+    ['b', 'c', 'a'],
+  ],
   'with a minimum length, sorted with ties': [
     z
       .array(z.object({ id: z.int(), rank: z.int(), unit: z.string().toLowerCase() }))
