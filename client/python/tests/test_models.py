@@ -458,6 +458,17 @@ async def test_elements_that_differ_only_in_their_renumbered_position_keep_their
     assert [line["by"] for line in (await space.get("cart", 1))[2]] == ["b", "c", "a"]
 
 
+async def test_unknown_keys_do_not_follow_a_value_that_a_validator_gives_another_element(space):
+    Line = create_model("Line", to=Annotated[str, AfterValidator(str.lower)], n=int)
+    filled = AfterValidator(lambda lines: [line for line in lines if line.n > 0])
+    Cart = create_model("Cart", id=int, lines=Annotated[list[Line], filled])
+    await space.define(Cart, key="id", unique=True)
+    lines = [{"to": to, "n": n, "by": to} for to, n in (("bob", 0), ("BOB", 1))]
+    await space.put(("cart", 1, lines + [{"to": "CY", "n": 2, "by": "CY"}]))
+    with pytest.raises(TupletError, match="would lose stored keys"):
+        await space.put(await space.get(Cart, 1))
+
+
 async def test_unknown_keys_follow_a_sort_with_ties_in_a_list_with_a_minimum_length(space):
     Line = create_model("Line", id=int, rank=int, unit=Annotated[str, AfterValidator(str.lower)])
     by_rank = AfterValidator(lambda lines: sorted(lines, key=lambda line: line.rank))

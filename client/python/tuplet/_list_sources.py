@@ -23,6 +23,9 @@ _SHAPE_PAIRS_MAX = 256
 _ALONE_MAX = 4
 """So many elements are validated alone. A validator may filter some of them out."""
 
+_CONFIRMATIONS_MAX = 64
+"""Each confirmation validates the whole model, so thousands of lists would take minutes."""
+
 LOST_KEY = "\0lost"
 """Marks an element that could not be matched to a stored one with unknown keys. Writing it fails."""
 
@@ -63,6 +66,12 @@ def sources_of(
     seems_in_order = len(stored) == len(output) and equal_leaves(in_order) >= equal_leaves(sources)
     if seems_in_order:
         sources = dict(sources.items() & in_order.items())
+    elif has_unknown:
+        # The validator may have changed a value of one element into that of another.
+        exact = {at: each for at, each in sources.items() if not _differ(inputs[each], outputs[at])}
+        pairs = [(stored[each], output[at]) for at, each in sorted(sources.items())]
+        if exact != sources and not probe.confirms(pairs, stored, path, is_position):
+            sources = exact
     can_lose = any(
         inputs[at].keys() - (outputs[at].keys() if seems_in_order else known) - {""}
         for at in inputs.keys() - sources.values()
@@ -73,6 +82,17 @@ def sources_of(
         stored[sources[at]] if at in sources else _lost_source(each) if can_lose else None
         for at, each in enumerate(output)
     ]
+
+
+def _differ(one: dict[str, Any], other: dict[str, Any]) -> bool:
+    return any(other.get(name, value) != value for name, value in one.items())
+
+
+def _is_output_of(given: Any, expected: Any, found: Any, is_position: Callable[[str], bool]) -> bool:
+    stored, wanted, made = (dict(_leaves(each)) for each in (given, expected, found))
+    # Defaults can be random, so only stored values are compared.
+    changed = (name for name, _ in wanted.items() - made.items())
+    return all(stored.get(name) is None or is_position(name) for name in changed)
 
 
 def _lost_source(output: Any) -> Any:
@@ -88,6 +108,7 @@ class ListProbe:
     def __init__(self, stored: Any, validate: Callable[[Any], Any]) -> None:
         self._stored = stored
         self._validate = validate
+        self._confirmations = 0
         # Lists whose paths differ only in indexes share an answer, because each costs a validation.
         self._answers: dict[tuple[str | None, ...], Any] = {}
 
@@ -96,18 +117,29 @@ class ListProbe:
     ) -> bool:
         """Whether rotating the input rotates the output."""
 
-        def is_same(*elements: Any) -> bool:
-            given, expected, found = (dict(_leaves(each)) for each in elements)
-            # Defaults can be random, so only stored values are compared.
-            changed = (name for name, _ in expected.items() - found.items())
-            return all(given.get(name) is None or is_position(name) for name in changed)
-
         def ask() -> bool:
             other = self._output_for(_rotated(stored), stored, path)
-            return other != output and all(map(is_same, _rotated(stored), _rotated(output), other))
+            elements = zip(_rotated(stored), _rotated(output), other)
+            return other != output and all(_is_output_of(*each, is_position) for each in elements)
 
         # Equal elements would show nothing, and a sort leaves them in order.
         return _rotated(output) == output or self._once("keeps_order", path, ask)
+
+    def confirms(
+        self,
+        pairs: list[tuple[Any, Any]],
+        stored: list[Any],
+        path: Path,
+        is_position: Callable[[str], bool],
+    ) -> bool:
+        """Whether these stored elements become their partners. False after too many such questions."""
+        self._confirmations += 1
+        if self._confirmations > _CONFIRMATIONS_MAX:
+            return False
+        found = self._output_for([given for given, _ in pairs], stored, path)
+        return len(found) == len(pairs) and all(
+            _is_output_of(*pair, made, is_position) for pair, made in zip(pairs, found)
+        )
 
     def renumbered_names(self, stored: list[Any], output: list[Any], path: Path) -> set[str] | None:
         """The paths at which equal elements get different values. None if they are not allowed."""

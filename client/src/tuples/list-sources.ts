@@ -28,6 +28,8 @@ export interface ListProbe {
   outputFor(list: readonly unknown[]): readonly unknown[] | undefined;
   /** Returns the earlier answer for a similar list, if there is one. */
   once<Answer>(question: string, ask: () => Answer): Answer;
+  /** For a question about this list alone. False without asking, after too many of them. */
+  confirms(ask: () => boolean): boolean;
 }
 
 /** Returns the source of each element of the output. A schema can strip, add and change entries, and sort or filter the list. */
@@ -58,7 +60,16 @@ export function sourcesOf(
   const seemsInOrder =
     input.length === output.length &&
     equalLeaves((at) => at) >= equalLeaves((at) => paired.get(at));
-  const sources = seemsInOrder ? new Map([...paired].filter(([to, from]) => to === from)) : paired;
+  const sources = new Map([...paired].filter(([to, from]) => !seemsInOrder || to === from));
+  // The schema may have changed a value of one element into that of another.
+  const guesses = [...sources].filter(([to, from]) => differ(inputs[from], outputs[to]));
+  if (hasUnknown && !seemsInOrder && guesses.length > 0) {
+    const pairs = [...sources].sort(([one], [other]) => one - other);
+    const given = pairs.map(([, from]) => input[from]);
+    const expected = pairs.map(([to]) => output[to]);
+    if (!probe.confirms(() => isOutputOf(given, expected, probe.outputFor(given), isPosition)))
+      for (const [to] of guesses) sources.delete(to);
+  }
   const used = new Set(sources.values());
   const canLose = inputs.some((leaves, at) => {
     const kept = (seemsInOrder && outputs[at]) || known;
@@ -116,7 +127,7 @@ function positionGuess(
   };
 }
 
-/** Whether rotating the input rotates the output. Defaults can be random, so only stored values are compared. */
+/** Whether rotating the input rotates the output. */
 function keepsOrder(
   input: readonly unknown[],
   output: readonly unknown[],
@@ -129,16 +140,29 @@ function keepsOrder(
     const other = probe.outputFor(rotated(input));
     if (other === undefined) return true;
     if (isDeepStrictEqual(other, output)) return false;
-    const [stored, found] = [rotated(input).map(leavesOf), other.map(leavesOf)];
-    return rotated(output).every((each, at) =>
-      [...leavesOf(each)].every(
-        ([path, text]) =>
-          (stored[at]?.get(path) ?? 'null') === 'null' ||
-          found[at]?.get(path) === text ||
-          isPosition(path),
-      ),
+    return isOutputOf(rotated(input), rotated(output), other, isPosition);
+  });
+}
+
+/** Whether the schema has made the expected list of the given one. Defaults can be random, so only stored values count. */
+function isOutputOf(
+  given: readonly unknown[],
+  expected: readonly unknown[],
+  found: readonly unknown[] | undefined,
+  isPosition: (path: string) => boolean,
+): boolean {
+  return expected.every((each, at) => {
+    const [stored, made] = [leavesOf(given[at]), leavesOf(found?.[at])];
+    return [...leavesOf(each)].every(
+      ([path, text]) =>
+        (stored.get(path) ?? 'null') === 'null' || made.get(path) === text || isPosition(path),
     );
   });
+}
+
+/** Whether they have different values at a path. */
+function differ(one: Leaves | undefined, other: Leaves | undefined): boolean {
+  return [...(one ?? [])].some(([path, text]) => (other?.get(path) ?? text) !== text);
 }
 
 function rotated(list: readonly unknown[]): unknown[] {

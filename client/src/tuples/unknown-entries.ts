@@ -94,9 +94,13 @@ function merged(run: SchemaRun, added: Added): unknown {
   return copy(run.input, run.output, []);
 }
 
+/** Each confirmation runs the schema on the whole value, so thousands of lists would take minutes. */
+const confirmationsMax = 64;
+
 /** Lists whose paths differ only in indexes share their answers, because each one costs runs of the schema. */
 function listProbes(run: SchemaRun): (input: unknown[], path: Path) => ListProbe {
   const answers = new Map<string, unknown>();
+  let confirmations = 0;
   return (input, path) => ({
     outputFor(list) {
       const copies = new Map<unknown, unknown>([[input, list.map((each) => withoutUnknown(each))]]);
@@ -108,6 +112,10 @@ function listProbes(run: SchemaRun): (input: unknown[], path: Path) => ListProbe
       const name = [question, ...path.map((step) => (typeof step === 'number' ? '' : step))].join();
       if (!answers.has(name)) answers.set(name, ask());
       return answers.get(name) as Answer;
+    },
+    confirms(ask) {
+      confirmations += 1;
+      return confirmations <= confirmationsMax && ask();
     },
   });
 }

@@ -463,6 +463,19 @@ for (const [what, lines] of Object.entries(rearranged))
   );
 
 testWithSpace(
+  'a schema that gives an element the value of another one does not give it its entries',
+  async (t, space) => {
+    const lines = z
+      .array(z.object({ to: z.string().toLowerCase(), n: z.int() }))
+      .transform((all) => all.filter(({ n }) => n > 0));
+    const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
+    await space.put(['cart', 1, ['bob', 'BOB', 'CY'].map((to, n) => ({ to, n, by: to }))]);
+    const cart = await space.read(Cart.where());
+    t.regex((await mismatchOf(t, () => space.put(cart))).message, /would lose stored keys/);
+  },
+);
+
+testWithSpace(
   'a schema that renumbers a list gives no entries to another element',
   async (t, space) => {
     const lines = z
