@@ -90,6 +90,31 @@ for (const [best, template] of [
     t.deepEqual(await waiting, [best, 2, 5]);
   });
 
+const notes = ['note', m.int, m.int] as const;
+const secondFirst = m.prefer(['note', 2, m.int], notes);
+
+/** Takes that would choose the second note. */
+const choosers = {
+  'a preference': (space) => space.take(secondFirst),
+  'an order': (space) => space.take(notes, { orderBy: 1, descending: true }),
+  'a transaction': (space) => space.transact((tx) => tx.take(secondFirst)),
+} satisfies Record<string, (space: Space) => Promise<unknown>>;
+
+for (const [name, choose] of Object.entries(choosers))
+  test(`a take with ${name} leaves a tuple of the same write to an older waiter [16.2]`, async (t) => {
+    const { space, node } = await startHouse(t, { partitions: 1 });
+    const older = space.take(['note', 2, m.int]);
+    await node.advance(100);
+    const younger = choose(space);
+    await node.advance(100);
+    await space.writeMany([
+      ['note', 1, 0],
+      ['note', 2, 0],
+    ]);
+    t.deepEqual(await younger, ['note', 1, 0]);
+    t.deepEqual(await older, ['note', 2, 0]);
+  });
+
 test('a batch under a limit prefers an urgent tuple to older ones [7.7]', async (t) => {
   const { space } = await startHouse(t);
   await space.define('job', { concurrency: { total: 2 } });

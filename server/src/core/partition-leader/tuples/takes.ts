@@ -279,7 +279,7 @@ export class Takes implements Service<WaitingTake> {
   serve(waiter: WaitingTake, row: Row): void {
     const { state, queues } = this.#context;
     const { query } = waiter;
-    // Tuples that become free together are offered by age.
+    // The wait queue presents freed tuples by age, so a take with another order must search.
     const hasChoice =
       query.max > 1 || queues.queueOf(row) !== undefined || !isByAge(this.#context, query);
     if (hasChoice) this.#match(waiter);
@@ -443,7 +443,8 @@ export class Takes implements Service<WaitingTake> {
     // Semantics 3.34: a take that neither waits nor claims must not miss the jobs of an index that is being built.
     const mayMiss = found.isPending && waiter.hadNoWait && query.claim === undefined;
     if (found.isEnough && !mayMiss) {
-      this.#give(waiter, found.tuples);
+      if (!this.#context.waitQueue.postpones(waiter, found.tuples))
+        this.#give(waiter, found.tuples);
       return;
     }
     this.#enter(waiter, 'waiting');

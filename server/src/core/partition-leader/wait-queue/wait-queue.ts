@@ -13,6 +13,7 @@ import { rowBytes } from '../search/comparison-costs.ts';
 import type { Queue } from '../search/job-queues/queue.ts';
 import type { Queues } from '../search/job-queues/queues.ts';
 import { compareRanked } from '../search/ranked-list.ts';
+import type { Searches } from '../search/searches.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
 import type { FairShare } from './fair-shares.ts';
 import type { Locks } from './locks.ts';
@@ -30,6 +31,7 @@ interface QueueContext {
   readonly state: PartitionState;
   readonly comparisons: ComparisonMeter;
   readonly queues: Queues;
+  readonly searches: Searches;
   readonly locks: Locks;
   readonly amounts: PendingAmounts;
   /** Tuples that are new, changed or released. */
@@ -61,6 +63,12 @@ export class WaitQueue {
   readonly #byShare = new SetMap<FairShare, Lane>();
   readonly #blocking = new Set<Lane>();
   readonly #needingSeveral = new Set<Lane>();
+  /** The tuples that are being offered. Each one waits until the offers of those after it have ended. */
+  readonly #offered: TupleId[] = [];
+  /** The waiters for which one of these offers was postponed. That happens once, so that the offers end. */
+  readonly #favoured = new Set<Waiter>();
+  /** The waiters that have kept a tuple during a search. That happens once, because they may not use it. */
+  readonly #haveKept = new WeakSet<Waiter>();
   #count = 0;
   #recordWaiters = 0;
 
@@ -163,7 +171,44 @@ export class WaitQueue {
 
   /** Serves the waiters that a tuple fits, in their order, until it is used up. */
   offer(tuple: TupleId): void {
+    const offered = this.#offered;
+    const depth = offered.push(tuple);
+    while (offered.length >= depth) {
+      const { length } = offered;
+      this.#offerOnce(offered[length - 1] as TupleId);
+      if (offered.length === length) offered.pop();
+    }
+    if (this.#favoured.size > 0) this.#favoured.clear();
+  }
+
+  /**
+   * Q1: whether a waiter must not take the tuples that it has chosen, because an earlier one wants some of them and has
+   * not had their offer yet. That offer then comes first, and the current one is repeated.
+   */
+  postpones({ lane }: Waiter, tuples: readonly TupleId[]): boolean {
+    const current = this.#offered.at(-1);
+    if (lane === undefined || current === undefined || this.#index.count < 2) return false;
+    if (tuples.length === 1 && tuples[0] === current) return false;
+    const wanted = new Map<TupleId, Waiter>();
+    for (const tuple of tuples) {
+      const row = tuple === current ? noRow : this.#context.state.tuples.rowOf(tuple);
+      const bytes = this.#bytesOf(row);
+      const wants = (each: Lane): boolean =>
+        each === lane || (!this.#favoured.has(each.head) && canBeServed(each, row));
+      const first = bytes && this.#first(row, bytes, wants);
+      if (first !== undefined && compareRanked(first, lane) < 0) wanted.set(tuple, first.head);
+    }
+    for (const [tuple, waiter] of [...wanted].reverse()) {
+      this.#offered.push(tuple);
+      this.#favoured.add(waiter);
+    }
+    return wanted.size > 0;
+  }
+
+  /** Ends early if the offer is postponed. */
+  #offerOnce(tuple: TupleId): void {
     const { state, locks } = this.#context;
+    const { length: depth } = this.#offered;
     const row = state.tuples.rowOf(tuple);
     const bytes = locks.isTaken(tuple) ? undefined : this.#bytesOf(row);
     if (bytes === undefined) return;
@@ -182,6 +227,7 @@ export class WaitQueue {
       const verdict = head.service.judge(head, row);
       if (verdict === 'busy') return;
       if (verdict === 'fits') head.service.serve(head, row);
+      if (this.#offered.length > depth || this.#keepsDuringSearch(head, tuple)) return;
       if (head.lane === undefined) continue;
       passed ??= new Set();
       passed.add(lane);
@@ -189,6 +235,14 @@ export class WaitQueue {
       blocked |= head.demand;
       this.#block(lane, tuple);
     }
+  }
+
+  /** Otherwise all later waiters would search for the same tuple, or get it first. */
+  #keepsDuringSearch(waiter: Waiter, tuple: TupleId): boolean {
+    if (waiter.search === undefined || this.#haveKept.has(waiter)) return false;
+    this.#haveKept.add(waiter);
+    this.#context.searches.follow(waiter.search, () => this.#context.freed.push(tuple));
+    return true;
   }
 
   /** Lets lanes search, until they have compared about `bytesMax`. Spaces take turns. */

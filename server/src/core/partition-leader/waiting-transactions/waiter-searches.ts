@@ -76,8 +76,9 @@ export class WaiterSearches {
     // No leader can count the matches of a need that spans partitions. So the waiter runs again whenever it has new
     // ones here.
     const isNews = !waiter.spansPartitions || fingerprintOf(tuples) !== waiter.seen;
-    if (isEnough && isNews) this.#give(waiter, tuples);
-    else if (waiter.lane !== undefined) waiter.lane.lacking = waiter.query.min - tuples.length;
+    if (isEnough && isNews) {
+      if (!this.#context.waitQueue.postpones(waiter, tuples)) this.#give(waiter, tuples);
+    } else if (waiter.lane !== undefined) waiter.lane.lacking = waiter.query.min - tuples.length;
   }
 
   /** Offers a record that the waiter could have to the queue. */

@@ -336,3 +336,24 @@ test('a waiting take gets a job of a large backlog whose turn comes during its s
     t.is(handed(group.take('result')[1]).length, 1, `after ${turns} turns`);
   }
 });
+
+test('only the first waiter searches for a new tuple, even if that needs several turns [16.2]', (t) => {
+  const group = newGroup(1, {
+    searchSliceRows: 2,
+    tupleIndexRowsMin: 1_000,
+    comparedBytesMax: 500,
+  });
+  const session = withSession(group);
+  put(group, ...Array.from({ length: 100 }, (_, at) => newTuple('note', at, 0, 0)));
+  const preferring = union([jobs, notes], true);
+  for (const [at, wanted] of [preferring, preferring, template(...notes)].entries()) {
+    group.receive(1, take(group, operation(session, 1 + at), wanted));
+    finish(group);
+  }
+  put(group, newTuple('other'), newTuple('note', 100, 0, 1));
+  finish(group);
+  t.deepEqual(
+    group.take('result').map(({ call }) => call),
+    [1],
+  );
+});
