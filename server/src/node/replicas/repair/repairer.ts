@@ -29,8 +29,10 @@ const pollMs = 100;
 const againMs = 1_000;
 /** For blocks, this pause doubles after each attempt, because nothing waits for them. Its maximum, in ms. */
 const blocksAgainMsMax = 60_000;
-/** How far the copies can be ahead of the node that writes them to files again, in bytes. */
+/** How far the copies of tuples can be ahead of the node that writes them to files again, in bytes. */
 const unspilledBytesMax = 16 * 1_024 * 1_024;
+/** The same for blocks. Less, because the disk must reserve room for a snapshot with those in memory. */
+const unspilledBlockBytesMax = 4 * 1_024 * 1_024;
 
 interface RepairerParts {
   readonly storage: Storage;
@@ -45,7 +47,7 @@ interface Attempt {
   readonly group: PartitionGroup;
   readonly state: PartitionState;
   readonly lostTuples: TupleId[];
-  /** The jobs of the blocks that no replica can read. */
+  readonly search: BlockSearch;
   lostJobs: number;
   restored: number;
   /** Whether a tuple is still damaged, although a replica may have it. */
@@ -54,10 +56,10 @@ interface Attempt {
 
 /** The attempts to get the blocks that a state lacks. */
 interface BlockSearch {
-  readonly againAtMs: number;
-  readonly pauseMs: number;
-  /** How many jobs it has reported as lost. */
-  readonly lostJobs: number;
+  againAtMs: number;
+  pauseMs: number;
+  /** The blocks that this state has given up, until it reports them as lost. */
+  readonly unreported: Set<string>;
 }
 
 /** Repairs the partitions of a node. Each has at most one attempt at a time. */
@@ -86,7 +88,7 @@ export class Repairer {
       if (nowMs >= this.#dueMs(group) && !this.#running.has(group)) this.#start(group);
   }
 
-  /** Infinity if the replica is complete. A state can also lack blocks because its snapshot did. */
+  /** When the next attempt can start. Infinity if the replica has no damaged file, and lacks no block. */
   #dueMs(group: PartitionGroup): number {
     if (this.#parts.storage.files.damaged.has(group.id)) return this.#againAtMs.get(group) ?? 0;
     if (!group.state.finished.isIncomplete) return Number.POSITIVE_INFINITY;
@@ -111,28 +113,23 @@ export class Repairer {
       wake(group);
     }
     const counts = { lostTuples: [], lostJobs: 0, restored: 0, isOpen: false };
-    const attempt: Attempt = { group, state: group.state, ...counts };
+    const { state } = group;
+    const search = this.#searches.get(state) ?? { againAtMs: 0, pauseMs: 0, unreported: new Set() };
+    const attempt: Attempt = { group, state, search, ...counts };
     for await (const batch of this.#damagedIn(attempt, damages)) await this.#fetch(attempt, batch);
     if (!this.#isCurrent(attempt)) return;
     if (attempt.isOpen) this.#againAtMs.set(group, this.#clock.monotonicMs() + againMs);
     else if (damage !== undefined) this.#finish(attempt, [...damages.keys()]);
     if (attempt.restored > 0) group.hasUnsavedCopies = true;
-    this.#continueSearch(attempt, damage !== undefined);
-    if (damage !== undefined) this.#tell(attempt, damage);
-  }
-
-  /** Plans the next attempt for the blocks that are still missing, and reports new losses. */
-  #continueSearch({ group, state, lostJobs }: Attempt, hadDamage: boolean): void {
-    const last = this.#searches.get(state);
-    const pauseMs =
-      hadDamage || last === undefined ? againMs : Math.min(2 * last.pauseMs, blocksAgainMsMax);
-    const againAtMs = this.#clock.monotonicMs() + pauseMs;
-    const reported = last?.lostJobs ?? 0;
-    if (!state.finished.isIncomplete) this.#searches.delete(state);
-    else this.#searches.set(state, { againAtMs, pauseMs, lostJobs: Math.max(lostJobs, reported) });
-    if (lostJobs <= reported) return;
-    const message = `partition ${group.partition} has lost ${lostJobs} jobs of its histories`;
-    this.#options.onEvent?.({ kind: 'loss', of: 'history', message });
+    const isFresh = damage !== undefined || attempt.restored > 0;
+    search.pauseMs = Math.min(
+      Math.max(againMs, isFresh ? 0 : 2 * search.pauseMs),
+      blocksAgainMsMax,
+    );
+    search.againAtMs = this.#clock.monotonicMs() + search.pauseMs;
+    if (state.finished.isIncomplete) this.#searches.set(state, search);
+    else this.#searches.delete(state);
+    this.#tell(attempt, damage);
   }
 
   /** Yields what cannot be read from these files, and the blocks that the replica lacks. */
@@ -162,17 +159,22 @@ export class Repairer {
 
   /** Lets other work run, and waits until earlier copies have left the memory. */
   async #pause(attempt: Attempt): Promise<void> {
-    const { largeMemoryBytes = largeMemoryBytesMax } = this.#options;
-    const { tuples } = attempt.state;
     await new Promise<void>((resolve) => this.#clock.soon(resolve));
-    while (
-      attempt.restored > 0 &&
-      tuples.largeBytes > largeMemoryBytes + unspilledBytesMax &&
-      this.#isCurrent(attempt)
-    ) {
+    while (attempt.restored > 0 && this.#isAheadOfDisk(attempt.state) && this.#isCurrent(attempt)) {
       this.#parts.wake();
       await new Promise<void>((resolve) => this.#clock.after(tickMs, resolve));
     }
+  }
+
+  #isAheadOfDisk({ tuples, finished }: PartitionState): boolean {
+    const { largeMemoryBytes = largeMemoryBytesMax } = this.#options;
+    if (tuples.largeBytes > largeMemoryBytes + unspilledBytesMax) return true;
+    const histories = this.#isFull ? [] : [...finished.spaces.values()];
+    return histories.some(({ unspilledBytes }) => unspilledBytes > unspilledBlockBytesMax);
+  }
+
+  get #isFull(): boolean {
+    return this.#parts.storage.reserveState() !== 'ok';
   }
 
   /** Asks one voter after the other, until all of a batch is restored. */
@@ -183,7 +185,10 @@ export class Repairer {
     const missing = new Set(batch);
     const mayExist = new Set<Spilled>();
     for (const source of sources) {
-      const asked = [...missing];
+      // On a full disk, copies of blocks would stay in memory. A later attempt gets them.
+      const skipsBlocks = source !== replica.id && this.#isFull;
+      const asked = [...missing].filter(({ abandon }) => !skipsBlocks || abandon === undefined);
+      if (skipsBlocks) for (const spilled of missing) if (spilled.abandon) mayExist.add(spilled);
       const copies = asked.length === 0 ? [] : await this.#copiesAt(attempt, source, asked);
       if (!this.#isCurrent(attempt)) return;
       for (const [at, spilled] of asked.entries()) {
@@ -198,8 +203,11 @@ export class Repairer {
     for (const spilled of missing) {
       // A history must not stop its partition. Later attempts ask for its blocks again.
       if (spilled.abandon !== undefined) {
+        const { unreported } = attempt.search;
+        const name = `${spilled.key.space} ${spilled.key.id}`;
+        if (spilled.addresses.length > 0) unreported.add(name);
         const count = spilled.abandon();
-        if (!mayExist.has(spilled)) attempt.lostJobs += count;
+        if (!mayExist.has(spilled) && unreported.delete(name)) attempt.lostJobs += count;
       } else if (mayExist.has(spilled)) attempt.isOpen = true;
       else attempt.lostTuples.push(spilled.key.id as TupleId);
     }
@@ -226,13 +234,19 @@ export class Repairer {
     wake(group);
   }
 
-  #tell({ group, restored, isOpen }: Attempt, { message }: FileDamaged): void {
-    const copied =
-      restored > 0
-        ? `; copied ${restored} tuples or blocks of finished jobs from other replicas`
-        : '';
+  #tell({ group, restored, lostJobs, isOpen }: Attempt, damage: FileDamaged | undefined): void {
+    const { onWarning, onEvent } = this.#options;
+    const what = `partition ${group.partition}`;
+    const copied = `copied ${restored} tuples or blocks of finished jobs from other replicas`;
+    if (lostJobs > 0)
+      onEvent?.({
+        kind: 'loss',
+        of: 'history',
+        message: `${what} has lost ${lostJobs} jobs of its histories`,
+      });
+    if (damage === undefined) return;
     const rest = isOpen ? '; waiting for a replica that has the rest' : '';
-    this.#options.onWarning?.(`partition ${group.partition}: ${message}${copied}${rest}`);
+    onWarning?.(`${what}: ${damage.message}${restored > 0 ? `; ${copied}` : ''}${rest}`);
   }
 
   #isCurrent({ group, state }: Attempt): boolean {

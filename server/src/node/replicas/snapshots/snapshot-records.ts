@@ -112,7 +112,7 @@ export async function* withAddresses(
   const records: Uint8Array[] = [];
   const positions: number[] = [];
   let recordBytes = 0;
-  /** Whether the next item has a record. */
+  /** What the sender has done with the record of the next item. */
   let itsRecord: 'sent' | 'left out' | 'none' = 'none';
   const blocks = new SavedBlocks();
   const add = (record: Uint8Array): void => {

@@ -216,11 +216,13 @@ export class Snapshotter {
   begin(group: AnyGroup): Promise<OpenSnapshot | undefined> {
     assert(!this.hasBegun(group.id), 'a group must begin one snapshot at a time');
     const { snapshots } = this.#storage;
+    const writing = this.#writing;
     const hasChanged =
-      snapshots.newest(group.id)?.mark.index !== group.appliedIndex || group.hasUnsavedCopies;
+      snapshots.newest(group.id)?.mark.index !== group.appliedIndex ||
+      group.hasUnsavedCopies ||
+      (writing?.group === group && writing.hasUnsavedCopies);
     const damage = snapshots.damageOf(group.id);
     if (!hasChanged && damage === undefined) return snapshots.open(group.id);
-    const writing = this.#writing;
     if (writing?.group === group) {
       writing.isReplaced = true;
       writing.cut.end();
@@ -289,8 +291,7 @@ export class Snapshotter {
       if (older !== undefined) return () => this.#dropOlder(group, older);
     }
     const awaited = groups.find(
-      (each) =>
-        each.replica.log.isSnapshotWanted || each.hasUnsavedCopies || this.#isAboveLevel(each),
+      (each) => each.replica.log.isSnapshotWanted || this.#isAboveLevel(each),
     );
     const outgrown = groups.find((each) => this.#isOlderOutgrown(each));
     // Snapshots that a follower waits for go first. But on a full disk, the space of an
@@ -300,7 +301,8 @@ export class Snapshotter {
     if (awaited !== undefined)
       return () => (this.#isAboveLevel(awaited) ? this.#lower(awaited) : this.#cut(awaited));
     const roomy = groups.filter((each) => this.#hasRoom(each));
-    const group = this.#largest(groups) ?? this.#furthest(roomy);
+    const repaired = roomy.find((each) => each.hasUnsavedCopies);
+    const group = this.#largest(groups) ?? repaired ?? this.#furthest(roomy);
     return group === undefined ? undefined : () => this.#cut(group);
   }
 

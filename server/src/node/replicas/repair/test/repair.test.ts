@@ -360,8 +360,28 @@ test('a history is reported as lost once, when the last replica has answered wit
   t.deepEqual(leader.losses, []);
   for (const name of names) last.disk.loseFile(name);
   await cluster.boot(last);
-  await cluster.run(3 * tourMs);
+  await cluster.run(2 * tourMs);
+  leader.crash(true);
+  await cluster.boot(leader);
+  await cluster.run(tourMs);
   t.deepEqual(leader.losses, ['partition 1 has lost 60 jobs of its histories']);
+});
+
+test('a replica copies no history into its memory while its disk is full [13.7]', async (t) => {
+  const { cluster, followers } = await threeWithHistory();
+  const [node] = followers;
+  const names = historyFiles(cluster, node);
+  node.crash(true);
+  for (const name of [...names, 'snapshots/reserve']) node.disk.loseFile(name);
+  const { capacityBytes } = node.disk;
+  node.disk.capacityBytes = node.disk.usedBytes() + 10_000;
+  await cluster.boot(node);
+  await cluster.run(5_000);
+  t.is(lostBlocks(cluster.host(node)), 60);
+  node.disk.capacityBytes = capacityBytes;
+  await cluster.run(tourMs);
+  t.is(lostBlocks(cluster.host(node)), 0);
+  t.deepEqual(node.losses, []);
 });
 
 test('random damage on two of three nodes under load loses nothing [4.31]', async (t) => {
