@@ -148,8 +148,8 @@ class ListProbe:
             copies = self._output_for(output[:1] * len(stored), stored, path)
             if len(copies) < 2:
                 return None
-            one, other = (dict(_leaves(each)) for each in copies[:2])
-            return {name for name, _ in one.items() - other.items()}
+            one, *others = (dict(_leaves(each)) for each in copies)
+            return {name for other in others for name, _ in one.items() - other.items()}
 
         return self._once("copies", path, ask) if output and len(stored) > 1 else None
 
@@ -169,7 +169,7 @@ class ListProbe:
         if not all(isinstance(each, int) for each in values):
             return False
         steps = {after - before for before, after in zip(values, values[1:])}
-        return len(steps) <= 1 and all(step > 0 for step in steps)
+        return len(steps) <= 1
 
     def _once(self, question: str, path: Path, ask: Callable[[], _Answer]) -> _Answer:
         name = (question, *(step if isinstance(step, str) else None for step in path))

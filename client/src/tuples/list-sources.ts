@@ -91,13 +91,11 @@ function renumberedPaths(
 ): ReadonlySet<string> | undefined {
   if (output.length === 0) return undefined;
   return probe.once('copies', () => {
-    const [one, other] =
-      probe
-        .outputFor(input.map(() => output[0]))
-        ?.slice(0, 2)
-        .map(leavesOf) ?? [];
-    if (one === undefined || other === undefined) return undefined;
-    return new Set([...one.keys()].filter((path) => one.get(path) !== other.get(path)));
+    const [one, ...others] = probe.outputFor(input.map(() => output[0]))?.map(leavesOf) ?? [];
+    if (one === undefined || others.length === 0) return undefined;
+    const varies = (path: string): boolean =>
+      others.some((each) => each.get(path) !== one.get(path));
+    return new Set([...one.keys()].filter(varies));
   });
 }
 
@@ -118,7 +116,7 @@ function positionGuess(
     if (one && other) return one.has(path) && one.get(path) === other.get(path);
     const [first = 0, second = first + 1] = texts.map(Number);
     return (
-      second > first && texts.every((text, at) => Number(text) === first + at * (second - first))
+      second !== first && texts.every((text, at) => Number(text) === first + at * (second - first))
     );
   };
   return (path) => {

@@ -366,6 +366,14 @@ const lists = {
     [],
     ['b', 'c', 'a'],
   ],
+  'whose elements get the number of their row': [
+    z
+      .array(z.object({ id: z.string().toLowerCase(), row: z.int() }))
+      .transform((all) => all.map((seat, at) => ({ ...seat, row: at >> 1 }))),
+    [...'abcd'].map((by, at) => ({ id: by.toUpperCase(), row: at >> 1, by })),
+    [],
+    ['a', 'b', 'c', 'd'],
+  ],
   'with a minimum length, sorted with ties': [
     z
       .array(z.object({ id: z.int(), rank: z.int(), unit: z.string().toLowerCase() }))
