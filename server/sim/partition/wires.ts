@@ -51,6 +51,8 @@ export class Wires {
   readonly #arrivals = new Map<string, number>();
   readonly #memory = new PayloadMemory();
   #isCalm = false;
+  /** When the last cut would have ended without `calm`. */
+  #heldUntilUs = 0;
 
   constructor(options: {
     scheduler: Scheduler;
@@ -86,7 +88,13 @@ export class Wires {
   /** Heals all cuts and loses nothing from now on. */
   calm(): void {
     this.#isCalm = true;
+    this.#heldUntilUs = Math.max(this.#heldUntilUs, ...this.#cuts.values());
     this.#cuts.clear();
+  }
+
+  /** Whether a link can still be stalled after `calm`: what was sent into a cut arrives at its planned end. */
+  get mayHoldMessages(): boolean {
+    return this.#heldUntilUs > this.#scheduler.nowUs;
   }
 
   get isCalm(): boolean {

@@ -298,7 +298,7 @@ export class ClusterWorld {
     const isNew = record.faultCount > this.#knownFaults;
     this.#knownFaults = record.faultCount;
     const map = this.#seen()?.map;
-    if (isNew || map === undefined || map.pendingChange) return false;
+    if (isNew || map === undefined || map.pendingChange || this.wires.mayHoldMessages) return false;
     const isHindered = (node: ClusterNode): boolean =>
       node.isPaused ||
       // Y4: its router holds calls until its map has caught up, which takes 10 s if it has lost a snapshot.
