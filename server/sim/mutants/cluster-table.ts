@@ -1,5 +1,5 @@
 /** Deliberate bugs in meshes, links and the placement of replicas. See table.ts. */
-import { type Edit, focused, type Mutant } from './table.ts';
+import { type Edit, focused, type Mutant, tested } from './table.ts';
 
 const reconciler = 'server/dist/src/node/placement/reconciler.js';
 const allocator = 'server/dist/src/node/placement/allocator.js';
@@ -34,11 +34,14 @@ function one(name: string, file: string, find: string, replace: string): Mutant 
 
 /** All mutants of this file. */
 export const clusterMutants: readonly Mutant[] = [
-  one(
-    'a node writes at the highest level that it supports',
-    clusterMap,
-    'return Math.min(this.#now.level, levels.levelMax);',
-    'return levels.levelMax;',
+  tested(
+    'server/dist/src/node/replicas/test/levels.test.js',
+    one(
+      'a node writes at the highest level that it supports',
+      clusterMap,
+      'return Math.min(this.#now.level, levels.levelMax);',
+      'return levels.levelMax;',
+    ),
   ),
   one(
     'a replica stores entries that its version cannot read',

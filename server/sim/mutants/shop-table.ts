@@ -1,5 +1,5 @@
 /** Deliberate bugs in the features that the shop uses. See table.ts. */
-import type { Mutant } from './table.ts';
+import { type Mutant, tested } from './table.ts';
 
 export const partition = 'server/dist/src/core/partition';
 export const life: string = `${partition}/jobs/job-life.js`;
@@ -80,11 +80,14 @@ export const shopMutants: readonly Mutant[] = [
     'isOlder(row) && hasFirstDelay(state, row)',
     'true',
   ),
-  one(
-    'removed jobs stay in a history',
-    `${partition}/jobs/finished-jobs.js`,
-    'this.#spaces.get(command.space)?.remove(command) === true',
-    'true',
+  tested(
+    'server/dist/test/contract/history.test.js',
+    one(
+      'removed jobs stay in a history',
+      `${partition}/jobs/finished-jobs.js`,
+      'this.#spaces.get(command.space)?.remove(command) === true',
+      'true',
+    ),
   ),
   one(
     'a new stream does not renew the sessions of its jobs',
