@@ -115,6 +115,16 @@ for (const [name, choose] of Object.entries(choosers))
     t.deepEqual(await older, ['note', 2, 0]);
   });
 
+test('an older waiter gets its oldest match, also if a later one would choose another [3.24]', async (t) => {
+  const { space, node } = await startHouse(t, { partitions: 1 });
+  const older = space.take(['note', m.atLeast(2), m.int]);
+  await node.advance(100);
+  const younger = space.take(notes, { orderBy: 1, descending: true });
+  await node.advance(100);
+  await space.writeMany([1, 2, 3].map((number) => ['note', number, 0]));
+  t.deepEqual([(await older)[1], (await younger)[1]], [2, 3]);
+});
+
 test('a batch under a limit prefers an urgent tuple to older ones [7.7]', async (t) => {
   const { space } = await startHouse(t);
   await space.define('job', { concurrency: { total: 2 } });

@@ -36,8 +36,6 @@ interface OpenSearch {
   readonly key: string | undefined;
   /** Called in the turn in which the search ends. */
   readonly done: () => void;
-  /** See `follow`. */
-  onDrop: (() => void) | undefined;
 }
 
 /**
@@ -73,7 +71,7 @@ export class Searches {
   /** Adds a search. The searches of waiting jobs have no caller. */
   add(caller: SearchCaller | undefined, search: SlicedSearch, done: () => void): void {
     const key = caller && callKey(caller.router, caller.call);
-    this.#open.set(search, { caller, key, done, onDrop: undefined });
+    this.#open.set(search, { caller, key, done });
     const { space, template } = search;
     this.#charges.set(search, {
       space,
@@ -85,14 +83,8 @@ export class Searches {
     this.#enqueue(search);
   }
 
-  /** Calls `onDrop` when an open search has ended or is dropped. A search has one such callback. */
-  follow(search: SlicedSearch, onDrop: () => void): void {
-    present(this.#open.get(search), 'only an open search can be followed').onDrop = onDrop;
-  }
-
   drop(search: SlicedSearch): void {
-    const { key, onDrop } = this.#open.get(search) ?? {};
-    onDrop?.();
+    const { key } = this.#open.get(search) ?? {};
     if (key !== undefined) this.#byCall.delete(key);
     this.#open.delete(search);
     this.#charges.release(search);

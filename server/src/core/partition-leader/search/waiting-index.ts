@@ -144,6 +144,7 @@ export class WaitingIndex<W extends Waiting> {
   /** The last piece of work in which all calls of a space were skipped. */
   readonly #skippedIn = new WeakMap<Map<string, Shape>, number>();
   #count = 0;
+  #reportsSkips = true;
   readonly #comparisons: ComparisonMeter;
 
   /**
@@ -157,6 +158,20 @@ export class WaitingIndex<W extends Waiting> {
 
   get count(): number {
     return this.#count;
+  }
+
+  /**
+   * Runs a lookup of a tuple that is not new, so that no skipped call must search. Otherwise a search that makes such
+   * lookups could cause itself again and again.
+   */
+  withoutSkips<Result>(lookUp: () => Result): Result {
+    const reportsSkips = this.#reportsSkips;
+    this.#reportsSkips = false;
+    try {
+      return lookUp();
+    } finally {
+      this.#reportsSkips = reportsSkips;
+    }
   }
 
   /** Adds a call that is not in the index. */
@@ -254,7 +269,8 @@ export class WaitingIndex<W extends Waiting> {
     const shapes = this.#spaces.get(space);
     if (shapes === undefined) return false;
     if (!this.#comparisons.isSpent) return true;
-    if (this.#skippedIn.get(shapes) === this.#comparisons.piece) return false;
+    if (!this.#reportsSkips || this.#skippedIn.get(shapes) === this.#comparisons.piece)
+      return false;
     this.#skippedIn.set(shapes, this.#comparisons.piece);
     for (const { buckets } of shapes.values())
       for (const first of buckets.values())
@@ -285,7 +301,7 @@ export class WaitingIndex<W extends Waiting> {
    * can have a thousand tuples.
    */
   #skip(bucket: Bucket): void {
-    if (bucket.skippedIn === this.#comparisons.piece) return;
+    if (!this.#reportsSkips || bucket.skippedIn === this.#comparisons.piece) return;
     bucket.skippedIn = this.#comparisons.piece;
     for (const waiting of bucket.filter(() => true)) this.#skipped(waiting as W);
   }
@@ -314,7 +330,7 @@ export class WaitingIndex<W extends Waiting> {
         return isMatch;
       }
     }
-    this.#skipped(waiting);
+    if (this.#reportsSkips) this.#skipped(waiting);
     return false;
   }
 }

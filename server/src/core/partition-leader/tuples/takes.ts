@@ -279,11 +279,12 @@ export class Takes implements Service<WaitingTake> {
   serve(waiter: WaitingTake, row: Row): void {
     const { state, queues } = this.#context;
     const { query } = waiter;
-    // The wait queue presents freed tuples by age, so a take with another order must search.
-    const hasChoice =
-      query.max > 1 || queues.queueOf(row) !== undefined || !isByAge(this.#context, query);
-    if (hasChoice) this.#match(waiter);
-    else this.#give(waiter, [state.tuples.idOf(row)]);
+    const tuple = state.tuples.idOf(row);
+    if (query.max > 1 || query.order !== undefined || queues.queueOf(row) !== undefined)
+      this.#match(waiter);
+    // This is its oldest match, but a newer one of the same delivery can be better.
+    else if (!isByAge(this.#context, query)) this.#match(waiter, tuple);
+    else this.#give(waiter, [tuple]);
   }
 
   search(waiter: WaitingTake): void {
@@ -416,16 +417,20 @@ export class Takes implements Service<WaitingTake> {
     });
   }
 
-  /** W1: gives the take its unlocked matches. If there are not enough, it joins the wait queue. */
-  #match(waiter: WaitingTake): void {
+  /**
+   * W1: gives the take its unlocked matches. If there are not enough, it joins the wait queue. It gets `fallback` instead
+   * of a search that needs several turns, during which later waiters would overtake it.
+   */
+  #match(waiter: WaitingTake, fallback?: TupleId): void {
     if (waiter.isCancelled) this.#sayNothing(waiter);
     // While it searches, the take gets no tuples.
     else if (waiter.search === undefined) {
       const finder = this.#finderFor(waiter);
       const newest = this.#wantsNewest(waiter.query) ? finder.newest(waiter.query) : undefined;
       const found = newest ?? finder.free(waiter.query);
-      if (found === undefined) this.#search(waiter);
-      else this.#serve(waiter, found);
+      if (found !== undefined) this.#serve(waiter, found);
+      else if (fallback !== undefined) this.#give(waiter, [fallback]);
+      else this.#search(waiter);
     }
   }
 
@@ -443,7 +448,7 @@ export class Takes implements Service<WaitingTake> {
     // Semantics 3.34: a take that neither waits nor claims must not miss the jobs of an index that is being built.
     const mayMiss = found.isPending && waiter.hadNoWait && query.claim === undefined;
     if (found.isEnough && !mayMiss) {
-      if (!this.#context.waitQueue.postpones(waiter, found.tuples))
+      if (!this.#context.waitQueue.serveEarlier(waiter, found.tuples))
         this.#give(waiter, found.tuples);
       return;
     }

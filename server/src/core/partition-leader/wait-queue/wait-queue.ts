@@ -12,8 +12,7 @@ import { noRow, type Row } from '../../partition/store/rows.ts';
 import { rowBytes } from '../search/comparison-costs.ts';
 import type { Queue } from '../search/job-queues/queue.ts';
 import type { Queues } from '../search/job-queues/queues.ts';
-import { compareRanked } from '../search/ranked-list.ts';
-import type { Searches } from '../search/searches.ts';
+import { compareRanked, isBefore, isEarlier } from '../search/ranked-list.ts';
 import { WaitingIndex } from '../search/waiting-index.ts';
 import type { FairShare } from './fair-shares.ts';
 import type { Locks } from './locks.ts';
@@ -26,12 +25,14 @@ const lanesPerHead = 4;
 /** A lane forgets the blocked tuples that are gone whenever it has this many more. */
 const pruneEvery = 4_096;
 
+/** `serveEarlier` nests at most so many calls, which limits the stack. */
+const depthMax = 100;
+
 /** What the wait queue needs of its leader. */
 interface QueueContext {
   readonly state: PartitionState;
   readonly comparisons: ComparisonMeter;
   readonly queues: Queues;
-  readonly searches: Searches;
   readonly locks: Locks;
   readonly amounts: PendingAmounts;
   /** Tuples that are new, changed or released. */
@@ -46,6 +47,19 @@ export interface Asker {
   readonly wouldFail?: boolean;
   /** Whether a waiter comes before it at a tuple. That is never true of itself. */
   isBehind(waiter: Waiter, tuple: TupleId): boolean;
+}
+
+/** The offer of a tuple. */
+interface Offer {
+  readonly tuple: TupleId;
+  /** The tuples that became free with it, by age. Undefined if it is offered alone. */
+  readonly delivery: readonly TupleId[] | undefined;
+  /** Where the rest of the delivery begins. */
+  readonly next: number;
+  /** If set, only the waiters before this one get the offer. */
+  readonly before: Waiter | undefined;
+  /** How many other offers wait for its end. */
+  readonly depth: number;
 }
 
 const anyDemand: Demand = -1n;
@@ -63,13 +77,10 @@ export class WaitQueue {
   readonly #byShare = new SetMap<FairShare, Lane>();
   readonly #blocking = new Set<Lane>();
   readonly #needingSeveral = new Set<Lane>();
-  /** The tuples that are being offered. Each one waits until the offers of those after it have ended. */
-  readonly #offered: TupleId[] = [];
-  /** The waiters for which one of these offers was postponed. That happens once, so that the offers end. */
-  readonly #favoured = new Set<Waiter>();
-  /** The waiters that have kept a tuple during a search. That happens once, because they may not use it. */
-  readonly #haveKept = new WeakSet<Waiter>();
+  #current: Offer | undefined;
   #count = 0;
+  /** How many waiters have left so far. */
+  #removals = 0;
   #recordWaiters = 0;
 
   constructor(context: QueueContext) {
@@ -124,6 +135,7 @@ export class WaitQueue {
     waiter.lane = undefined;
     waiter.link = undefined;
     this.#countWaiter(waiter, -1);
+    this.#removals += 1;
     if (wasHead) this.#unblock(lane);
     if (lane.first === undefined) this.#drop(lane);
     else if (wasHead) this.#index.move(lane);
@@ -159,56 +171,59 @@ export class WaitQueue {
   serve(): void {
     const tuples = this.#context.freed.splice(0);
     if (this.#count === 0) return;
-    if (tuples.length > 1) tuples.sort((one, other) => one - other);
-    const distinct = tuples.filter((tuple, at) => tuple !== tuples[at - 1]);
+    const distinct = byAge(tuples);
     // A waiter that needs several must see the whole delivery before a later one gets a part of it.
     if (this.#needingSeveral.size > 0)
       for (const tuple of distinct)
         for (const lane of this.lanesFor(this.#context.state.tuples.rowOf(tuple)))
           lane.lacking -= 1;
-    for (const tuple of distinct) this.offer(tuple);
+    for (const [at, tuple] of distinct.entries())
+      this.#offer({ tuple, delivery: distinct, next: at + 1, before: undefined, depth: 0 });
   }
 
   /** Serves the waiters that a tuple fits, in their order, until it is used up. */
   offer(tuple: TupleId): void {
-    const offered = this.#offered;
-    const depth = offered.push(tuple);
-    while (offered.length >= depth) {
-      const { length } = offered;
-      this.#offerOnce(offered[length - 1] as TupleId);
-      if (offered.length === length) offered.pop();
-    }
-    if (this.#favoured.size > 0) this.#favoured.clear();
+    this.#offer({ tuple, delivery: undefined, next: 0, before: undefined, depth: 0 });
   }
 
   /**
-   * Q1: whether a waiter must not take the tuples that it has chosen, because an earlier one wants some of them and has
-   * not had their offer yet. That offer then comes first, and the current one is repeated.
+   * Q1: call it if a waiter has chosen tuples during an offer. If earlier waiters want some of them, this offers them
+   * the rest of the delivery first. Returns whether one was served. The waiter must then take nothing, and is asked again.
    */
-  postpones({ lane }: Waiter, tuples: readonly TupleId[]): boolean {
-    const current = this.#offered.at(-1);
-    if (lane === undefined || current === undefined || this.#index.count < 2) return false;
-    if (tuples.length === 1 && tuples[0] === current) return false;
-    const wanted = new Map<TupleId, Waiter>();
-    for (const tuple of tuples) {
-      const row = tuple === current ? noRow : this.#context.state.tuples.rowOf(tuple);
-      const bytes = this.#bytesOf(row);
-      const wants = (each: Lane): boolean =>
-        each === lane || (!this.#favoured.has(each.head) && canBeServed(each, row));
-      const first = bytes && this.#first(row, bytes, wants);
-      if (first !== undefined && compareRanked(first, lane) < 0) wanted.set(tuple, first.head);
+  serveEarlier(waiter: Waiter, chosen: readonly TupleId[]): boolean {
+    const current = this.#current;
+    if (current === undefined || current.depth === depthMax || this.#index.count < 2) return false;
+    const isWanted = (tuple: TupleId): boolean =>
+      precedes(this.nextFor(this.#context.state.tuples.rowOf(tuple))?.lane, waiter.lane);
+    const wanted = chosen.filter((tuple) => tuple !== current.tuple && isWanted(tuple));
+    if (wanted.length === 0) return false;
+    const { locks, freed } = this.#context;
+    const delivery = current.delivery ?? byAge([...freed, ...wanted]);
+    const newest = wanted.reduce((max: number, tuple) => Math.max(max, tuple), 0);
+    const removals = this.#removals;
+    for (let at = current.next; at < delivery.length; at += 1) {
+      const tuple = delivery[at] as TupleId;
+      if (locks.isTaken(tuple)) continue;
+      const earlier = this.#removals;
+      this.#offer({ tuple, delivery, next: at + 1, before: waiter, depth: current.depth + 1 });
+      // Going on while waiters are served spares the chooser a search for each of them.
+      if (tuple >= newest && this.#removals === earlier) break;
     }
-    for (const [tuple, waiter] of [...wanted].reverse()) {
-      this.#offered.push(tuple);
-      this.#favoured.add(waiter);
-    }
-    return wanted.size > 0;
+    return this.#removals > removals;
   }
 
-  /** Ends early if the offer is postponed. */
-  #offerOnce(tuple: TupleId): void {
+  #offer(offer: Offer): void {
+    const outer = this.#current;
+    this.#current = offer;
+    try {
+      this.#serveWith(offer);
+    } finally {
+      this.#current = outer;
+    }
+  }
+
+  #serveWith({ tuple, before }: Offer): void {
     const { state, locks } = this.#context;
-    const { length: depth } = this.#offered;
     const row = state.tuples.rowOf(tuple);
     const bytes = locks.isTaken(tuple) ? undefined : this.#bytesOf(row);
     if (bytes === undefined) return;
@@ -222,27 +237,19 @@ export class WaitQueue {
     };
     while (this.#count > 0 && !locks.isTaken(tuple)) {
       const lane = this.#first(row, bytes, isNext, isStrict ? anyDemand : 0n, blocked);
-      if (lane === undefined) return;
+      if (lane === undefined || (before !== undefined && !precedes(lane, before.lane))) return;
       const { head } = lane;
+      const removals = this.#removals;
       const verdict = head.service.judge(head, row);
       if (verdict === 'busy') return;
       if (verdict === 'fits') head.service.serve(head, row);
-      if (this.#offered.length > depth || this.#keepsDuringSearch(head, tuple)) return;
-      if (head.lane === undefined) continue;
+      if (this.#removals > removals) continue;
       passed ??= new Set();
       passed.add(lane);
       if (!isStrict) continue;
       blocked |= head.demand;
       this.#block(lane, tuple);
     }
-  }
-
-  /** Otherwise all later waiters would search for the same tuple, or get it first. */
-  #keepsDuringSearch(waiter: Waiter, tuple: TupleId): boolean {
-    if (waiter.search === undefined || this.#haveKept.has(waiter)) return false;
-    this.#haveKept.add(waiter);
-    this.#context.searches.follow(waiter.search, () => this.#context.freed.push(tuple));
-    return true;
   }
 
   /** Lets lanes search, until they have compared about `bytesMax`. Spaces take turns. */
@@ -278,6 +285,10 @@ export class WaitQueue {
 
   /** Q3, Q6: whether a call must leave a tuple to a waiter. */
   keepsFrom(row: Row, asker: Asker): boolean {
+    return this.#index.withoutSkips(() => this.#keepsFrom(row, asker));
+  }
+
+  #keepsFrom(row: Row, asker: Asker): boolean {
     const bytes = this.#bytesOf(row);
     if (bytes === undefined) return false;
     const isStrict = this.isStrict(row);
@@ -430,6 +441,18 @@ export class WaitQueue {
     this.#count += by;
     if (demand !== wholeTuples) this.#recordWaiters += by;
   }
+}
+
+/** Sorts the tuples, and returns each one once. */
+function byAge(tuples: TupleId[]): readonly TupleId[] {
+  if (tuples.length > 1) tuples.sort((one, other) => one - other);
+  return tuples.filter((tuple, at) => tuple !== tuples[at - 1]);
+}
+
+/** Semantics 16.2. False if one of them is not in the queue. */
+function precedes(one: Lane | undefined, other: Lane | undefined): boolean {
+  if (one === undefined || other === undefined) return false;
+  return one.rivals === other.rivals ? isEarlier(one, other) : isBefore(one, other);
 }
 
 function canBeServed({ head }: Lane, row: Row): boolean {

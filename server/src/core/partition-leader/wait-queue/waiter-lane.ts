@@ -6,7 +6,6 @@ import type { Query } from '../../../schema/gen/coordination.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { Queue } from '../search/job-queues/queue.ts';
 import { type Link, type Ranked, RankedList } from '../search/ranked-list.ts';
-import type { SlicedSearch } from '../search/searches.ts';
 import type { IndexEntry, Waiting } from '../search/waiting-index.ts';
 import type { FairShare } from './fair-shares.ts';
 import { boundedSide, type Threshold } from './number-bounds.ts';
@@ -20,7 +19,7 @@ export type Fit = 'fits' | 'busy' | 'lacks' | 'none';
 /** Serves one kind of waiter. A waiter that gets its tuples must leave the queue. */
 export interface Service<W extends Waiter = Waiter> {
   judge(waiter: W, row: Row): Fit;
-  /** It is the turn of this waiter, and the row fits. Before it gets other tuples, it must ask `postpones`. */
+  /** It is the turn of this waiter, and the row fits. Before it gets other tuples, it must call `serveEarlier`. */
   serve(waiter: W, row: Row): void;
   /** It may have missed a match, and must search. */
   search(waiter: W): void;
@@ -73,8 +72,6 @@ export interface Waiter extends Ranked {
   /** Undefined unless its definition is fair. */
   readonly share: FairShare | undefined;
   readonly service: Service;
-  /** Its search, while that needs more than one turn. */
-  readonly search: SlicedSearch | undefined;
   /** Set while it is in the queue. */
   lane: Lane | undefined;
   link: Link<Waiter> | undefined;

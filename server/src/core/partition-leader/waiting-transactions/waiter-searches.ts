@@ -77,7 +77,7 @@ export class WaiterSearches {
     // ones here.
     const isNews = !waiter.spansPartitions || fingerprintOf(tuples) !== waiter.seen;
     if (isEnough && isNews) {
-      if (!this.#context.waitQueue.postpones(waiter, tuples)) this.#give(waiter, tuples);
+      if (!this.#context.waitQueue.serveEarlier(waiter, tuples)) this.#give(waiter, tuples);
     } else if (waiter.lane !== undefined) waiter.lane.lacking = waiter.query.min - tuples.length;
   }
 

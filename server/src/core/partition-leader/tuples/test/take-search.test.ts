@@ -337,7 +337,7 @@ test('a waiting take gets a job of a large backlog whose turn comes during its s
   }
 });
 
-test('only the first waiter searches for a new tuple, even if that needs several turns [16.2]', (t) => {
+test('the first waiter gets a new tuple, even if a search for a better one would need several turns [16.2]', (t) => {
   const group = newGroup(1, {
     searchSliceRows: 2,
     tupleIndexRowsMin: 1_000,
