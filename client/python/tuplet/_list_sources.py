@@ -43,7 +43,9 @@ def sources_of(
     known = {name for leaves in outputs.values() for name in leaves}
     has_unknown = any(leaves.keys() - known for leaves in inputs.values())
     renumbered = probe.renumbered_names(stored, output, path) if has_unknown else None
-    for leaves, name in product((*inputs.values(), *outputs.values()), renumbered or ()):
+    # Stored positions say nothing if they are in order. Otherwise the validator may sort by them.
+    in_stored_order = [name for name in renumbered or () if not _falls_at(inputs, name)]
+    for leaves, name in product((*inputs.values(), *outputs.values()), in_stored_order):
         leaves.pop(name, None)
 
     @cache
@@ -82,6 +84,13 @@ def sources_of(
         stored[sources[at]] if at in sources else _lost_source(each) if can_lose else None
         for at, each in enumerate(output)
     ]
+
+
+def _falls_at(elements: _Unpaired, name: str) -> bool:
+    """Whether an element has a lower number at a path than an earlier one."""
+    values = (leaves.get(name) for leaves in elements.values())
+    numbers = [each for each in values if isinstance(each, (int, float))]
+    return numbers != sorted(numbers)
 
 
 def _differ(one: dict[str, Any], other: dict[str, Any]) -> bool:
@@ -142,7 +151,7 @@ class ListProbe:
         )
 
     def renumbered_names(self, stored: list[Any], output: list[Any], path: Path) -> set[str] | None:
-        """The paths at which equal elements get different values. None if they are not allowed."""
+        """The paths at which equal elements get different values. None if a validator rejects them."""
 
         def ask() -> set[str] | None:
             copies = self._output_for(output[:1] * len(stored), stored, path)

@@ -28,7 +28,7 @@ export interface ListProbe {
   outputFor(list: readonly unknown[]): readonly unknown[] | undefined;
   /** Returns the earlier answer for a similar list, if there is one. */
   once<Answer>(question: string, ask: () => Answer): Answer;
-  /** For a question about this list alone. False without asking, after too many of them. */
+  /** Asks a question whose answer fits only this list. Returns false if too many lists have asked one. */
   confirms(ask: () => boolean): boolean;
 }
 
@@ -43,8 +43,9 @@ export function sourcesOf(
   const hasUnknown = inputs.some((leaves) => [...leaves.keys()].some((path) => !known.has(path)));
   const renumbered =
     hasUnknown && input.length > 1 ? renumberedPaths(input, output, probe) : undefined;
-  for (const leaves of [...inputs, ...outputs])
-    for (const path of renumbered ?? []) leaves.delete(path);
+  // Stored positions say nothing if they are in order. Otherwise the schema may sort by them.
+  for (const path of [...(renumbered ?? [])].filter((each) => !fallsAt(inputs, each)))
+    for (const leaves of [...inputs, ...outputs]) leaves.delete(path);
   const isPosition = renumbered
     ? (path: string) => renumbered.has(path)
     : positionGuess(input, outputs, probe);
@@ -156,6 +157,13 @@ function isOutputOf(
         (stored.get(path) ?? 'null') === 'null' || made.get(path) === text || isPosition(path),
     );
   });
+}
+
+/** Whether an element has a lower number at a path than the one before it. */
+function fallsAt(elements: readonly Leaves[], path: string): boolean {
+  return elements.some(
+    (leaves, at) => Number(leaves.get(path)) < Number(elements[at - 1]?.get(path)),
+  );
 }
 
 /** Whether they have different values at a path. */

@@ -374,6 +374,15 @@ const lists = {
     [],
     ['a', 'b', 'c', 'd'],
   ],
+  'sorted by its positions, and renumbered': [
+    z
+      .array(z.object({ kind: z.string(), at: z.int() }))
+      .transform((all) => all.toSorted((one, other) => one.at - other.at))
+      .transform((all) => all.map((line, at) => ({ ...line, at }))),
+    [1, 0, 2].map((at) => ({ kind: at < 2 ? 'image' : 'text', at, by: 'abc'.charAt(at) })),
+    [],
+    ['a', 'b', 'c'],
+  ],
   'with a minimum length, sorted with ties': [
     z
       .array(z.object({ id: z.int(), rank: z.int(), unit: z.string().toLowerCase() }))
