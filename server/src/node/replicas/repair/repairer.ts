@@ -31,7 +31,7 @@ const againMs = 1_000;
 const blocksAgainMsMax = 60_000;
 /** How far the copies of tuples can be ahead of the node that writes them to files again, in bytes. */
 const unspilledBytesMax = 16 * 1_024 * 1_024;
-/** The same for blocks. Less, because the disk must reserve room for a snapshot with those in memory. */
+/** How far the copies of blocks can be ahead, in bytes. The disk must reserve room for a snapshot with them. */
 const unspilledBlockBytesMax = 4 * 1_024 * 1_024;
 
 interface RepairerParts {
@@ -47,15 +47,17 @@ interface Attempt {
   readonly group: PartitionGroup;
   readonly state: PartitionState;
   readonly lostTuples: TupleId[];
-  readonly search: BlockSearch;
+  readonly retry: BlockRetry;
   lostJobs: number;
   restored: number;
   /** Whether a tuple is still damaged, although a replica may have it. */
   isOpen: boolean;
+  /** Whether it has waited in vain for copies of blocks to reach the disk. */
+  hasStalled: boolean;
 }
 
 /** The attempts to get the blocks that a state lacks. */
-interface BlockSearch {
+interface BlockRetry {
   againAtMs: number;
   pauseMs: number;
   /** The blocks that this state has given up, until it reports them as lost. */
@@ -70,7 +72,7 @@ export class Repairer {
   readonly #running = new Set<PartitionGroup>();
   /** When each group can try its damaged files again. */
   readonly #againAtMs = new WeakMap<PartitionGroup, number>();
-  readonly #searches = new WeakMap<PartitionState, BlockSearch>();
+  readonly #retries = new WeakMap<PartitionState, BlockRetry>();
   #pollAtMs = 0;
 
   constructor(options: HostOptions, parts: RepairerParts) {
@@ -92,7 +94,7 @@ export class Repairer {
   #dueMs(group: PartitionGroup): number {
     if (this.#parts.storage.files.damaged.has(group.id)) return this.#againAtMs.get(group) ?? 0;
     if (!group.state.finished.isIncomplete) return Number.POSITIVE_INFINITY;
-    return this.#searches.get(group.state)?.againAtMs ?? 0;
+    return this.#retries.get(group.state)?.againAtMs ?? 0;
   }
 
   #start(group: PartitionGroup): void {
@@ -112,23 +114,20 @@ export class Repairer {
       group.settleRole(this.#clock.monotonicMs());
       wake(group);
     }
-    const counts = { lostTuples: [], lostJobs: 0, restored: 0, isOpen: false };
+    const counts = { lostTuples: [], lostJobs: 0, restored: 0, isOpen: false, hasStalled: false };
     const { state } = group;
-    const search = this.#searches.get(state) ?? { againAtMs: 0, pauseMs: 0, unreported: new Set() };
-    const attempt: Attempt = { group, state, search, ...counts };
+    const retry = this.#retries.get(state) ?? { againAtMs: 0, pauseMs: 0, unreported: new Set() };
+    const attempt: Attempt = { group, state, retry, ...counts };
     for await (const batch of this.#damagedIn(attempt, damages)) await this.#fetch(attempt, batch);
     if (!this.#isCurrent(attempt)) return;
     if (attempt.isOpen) this.#againAtMs.set(group, this.#clock.monotonicMs() + againMs);
     else if (damage !== undefined) this.#finish(attempt, [...damages.keys()]);
     if (attempt.restored > 0) group.hasUnsavedCopies = true;
     const isFresh = damage !== undefined || attempt.restored > 0;
-    search.pauseMs = Math.min(
-      Math.max(againMs, isFresh ? 0 : 2 * search.pauseMs),
-      blocksAgainMsMax,
-    );
-    search.againAtMs = this.#clock.monotonicMs() + search.pauseMs;
-    if (state.finished.isIncomplete) this.#searches.set(state, search);
-    else this.#searches.delete(state);
+    retry.pauseMs = Math.min(Math.max(againMs, isFresh ? 0 : 2 * retry.pauseMs), blocksAgainMsMax);
+    retry.againAtMs = this.#clock.monotonicMs() + retry.pauseMs;
+    if (state.finished.isIncomplete) this.#retries.set(state, retry);
+    else this.#retries.delete(state);
     this.#tell(attempt, damage);
   }
 
@@ -160,21 +159,23 @@ export class Repairer {
   /** Lets other work run, and waits until earlier copies have left the memory. */
   async #pause(attempt: Attempt): Promise<void> {
     await new Promise<void>((resolve) => this.#clock.soon(resolve));
-    while (attempt.restored > 0 && this.#isAheadOfDisk(attempt.state) && this.#isCurrent(attempt)) {
+    const { largeMemoryBytes = largeMemoryBytesMax } = this.#options;
+    const { state } = attempt;
+    const stallsAtMs = this.#clock.monotonicMs() + againMs;
+    const isAhead = (): boolean =>
+      state.tuples.largeBytes > largeMemoryBytes + unspilledBytesMax ||
+      (!attempt.hasStalled && !this.#hasRoomForBlocks(state));
+    while (attempt.restored > 0 && isAhead() && this.#isCurrent(attempt)) {
       this.#parts.wake();
       await new Promise<void>((resolve) => this.#clock.after(tickMs, resolve));
+      attempt.hasStalled ||= this.#clock.monotonicMs() >= stallsAtMs;
     }
   }
 
-  #isAheadOfDisk({ tuples, finished }: PartitionState): boolean {
-    const { largeMemoryBytes = largeMemoryBytesMax } = this.#options;
-    if (tuples.largeBytes > largeMemoryBytes + unspilledBytesMax) return true;
-    const histories = this.#isFull ? [] : [...finished.spaces.values()];
-    return histories.some(({ unspilledBytes }) => unspilledBytes > unspilledBlockBytesMax);
-  }
-
-  get #isFull(): boolean {
-    return this.#parts.storage.reserveState() !== 'ok';
+  #hasRoomForBlocks({ finished }: PartitionState): boolean {
+    if (this.#parts.storage.reserveState() !== 'ok') return false;
+    const histories = [...finished.spaces.values()];
+    return histories.every(({ unspilledBytes }) => unspilledBytes <= unspilledBlockBytesMax);
   }
 
   /** Asks one voter after the other, until all of a batch is restored. */
@@ -185,8 +186,8 @@ export class Repairer {
     const missing = new Set(batch);
     const mayExist = new Set<Spilled>();
     for (const source of sources) {
-      // On a full disk, copies of blocks would stay in memory. A later attempt gets them.
-      const skipsBlocks = source !== replica.id && this.#isFull;
+      // Without room, copies of blocks would stay in memory. A later attempt gets them.
+      const skipsBlocks = source !== replica.id && !this.#hasRoomForBlocks(attempt.state);
       const asked = [...missing].filter(({ abandon }) => !skipsBlocks || abandon === undefined);
       if (skipsBlocks) for (const spilled of missing) if (spilled.abandon) mayExist.add(spilled);
       const copies = asked.length === 0 ? [] : await this.#copiesAt(attempt, source, asked);
@@ -203,7 +204,7 @@ export class Repairer {
     for (const spilled of missing) {
       // A history must not stop its partition. Later attempts ask for its blocks again.
       if (spilled.abandon !== undefined) {
-        const { unreported } = attempt.search;
+        const { unreported } = attempt.retry;
         const name = `${spilled.key.space} ${spilled.key.id}`;
         if (spilled.addresses.length > 0) unreported.add(name);
         const count = spilled.abandon();

@@ -1,5 +1,6 @@
 /** Damaged files on simulated disks, on a single node and in a cluster. */
 
+import { randomBytes } from 'node:crypto';
 import { decodeTuple } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
 import type { SimDisk } from '../../../../../sim/disk.ts';
@@ -382,6 +383,43 @@ test('a replica copies no history into its memory while its disk is full [13.7]'
   await cluster.run(tourMs);
   t.is(lostBlocks(cluster.host(node)), 0);
   t.deepEqual(node.losses, []);
+});
+
+test('a replica can lead again although the copies of its history do not fit on its disk [13.7]', async (t) => {
+  // A reserve that is larger than needed stays complete, so the disk does not count as full.
+  const roomy = { ...spilling, largeBytesMin: 1_024, reserveBytesMin: 16 * 2 ** 20 };
+  const cluster = await HostCluster.start({
+    partitions: 1,
+    snapshotTailBytes: 20_000,
+    eventBytesMax: 10_000,
+    spilling: roomy,
+  });
+  const leader = await cluster.leaderOf(p1);
+  const [node] = cluster.others(leader) as [ClusterNode];
+  for (const each of cluster.nodes) keepHistory(cluster.host(each));
+  await cluster.run(1_000);
+  const router = cluster.router(leader);
+  for (const number of numbers(0, 140)) {
+    const written = await cluster.answer(
+      router,
+      router.write(p1, ['job', number, randomBytes(50_000)]),
+    );
+    if (written.kind === 'result' && written.result.kind === 'written')
+      await removeAnywhere(
+        cluster,
+        written.result.tuples.map(({ id }) => id),
+      );
+  }
+  await write(cluster, router, 30);
+  await cluster.run(5_000);
+  const names = historyFiles(cluster, node);
+  node.crash(true);
+  for (const name of names) node.disk.loseFile(name);
+  node.disk.capacityBytes = node.disk.usedBytes() + 2 ** 20;
+  await cluster.boot(node);
+  await cluster.run(10_000);
+  t.true(lostBlocks(cluster.host(node)) > 0);
+  t.true(cluster.host(leader).isCaughtUp(p1, node.id));
 });
 
 test('random damage on two of three nodes under load loses nothing [4.31]', async (t) => {
