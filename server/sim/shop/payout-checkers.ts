@@ -30,6 +30,8 @@ export interface PayoutBooks {
   readonly events: SpaceEvent[];
   /** The jobs that a client has tried to delete. */
   readonly deletes: Set<TupleId>;
+  /** The amounts of the puts with a lease, and the jobs that a client has tried to renew. */
+  readonly leased: { readonly amounts: Set<number>; readonly jobs: Set<TupleId> };
 }
 
 /** A run at rest. */
@@ -125,13 +127,16 @@ function checkChanges({ record, setsClocks }: AtRest, events: readonly SpaceEven
 
 /** Semantics 15.7: if a job leaves because its work has ended, a worker has seen its last put. */
 function checkLastPut(
-  { record }: AtRest,
+  { record, leased }: AtRest,
   events: readonly SpaceEvent[],
   all: readonly Entry[],
 ): void {
   const last = events.at(-1);
   if (last === undefined || (last.kind !== 'completed' && last.outcome !== 'failed')) return;
   const { amount } = payoutOf(last.tuple);
+  // The end of a lease removes the put without an event, if the earlier run is already ending.
+  const mayExpire = leased.amounts.has(amount) || leased.jobs.has(last.tuple.id);
+  if (mayExpire && last.outcome === 'failed') return;
   if (!all.some((entry) => entry.amount === amount && entry.kind !== 'fee'))
     record.say('last put', `job ${last.tuple.id} is gone, but payout ${amount} has never run`);
 }

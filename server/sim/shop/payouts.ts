@@ -39,7 +39,11 @@ export class Payouts {
   readonly #place: ShopPlace;
   readonly #clients: ShopClients;
   readonly #random: Prng;
-  readonly #books: PayoutBooks = { events: [], deletes: new Set() };
+  readonly #books: PayoutBooks = {
+    events: [],
+    deletes: new Set(),
+    leased: { amounts: new Set(), jobs: new Set() },
+  };
   #amounts = 0;
 
   constructor(place: ShopPlace, clients: ShopClients) {
@@ -109,6 +113,7 @@ export class Payouts {
     const bytes = encodeTuple(['payout', key, this.#amounts, '']);
     const delayMs = random.pick([0, 100, 400]) || undefined;
     const tuple = { bytes, delayMs, leaseMs: random.chance(1, 3) ? leaseMs : undefined };
+    if (tuple.leaseMs !== undefined) this.#books.leased.amounts.add(this.#amounts);
     await this.#commit([{ kind: 'put', tuple, restarts: true }]);
   }
 
@@ -135,6 +140,7 @@ export class Payouts {
       if (tuple === undefined) return;
       const deletes = choice === 3;
       if (deletes) this.#books.deletes.add(tuple);
+      if (choice >= 5) this.#books.leased.jobs.add(tuple);
       await this.#clients.call(
         choice < 5
           ? { kind: 'cancel', ...request, tuple, reason: 'enough', deletes }
