@@ -357,7 +357,9 @@ export class Queue {
     const nowMs = this.#host.timestampMs();
     // The takes of reserved jobs are counted when their entries are applied.
     const rateRoom = max - reserved - takes.count(hash, nowMs);
-    if (rateRoom <= 0) this.#host.refreshAt(this, hash, takes.nextEndMs(hash, nowMs));
+    // If only these fill the rate, no take has an end yet. A waiter that needs several must still look again.
+    if (rateRoom <= 0)
+      this.#host.refreshAt(this, hash, Math.min(takes.nextEndMs(hash, nowMs), nowMs + limit.perMs));
     return Math.max(0, rateRoom);
   }
 }
