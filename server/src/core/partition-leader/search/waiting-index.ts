@@ -161,8 +161,8 @@ export class WaitingIndex<W extends Waiting> {
   }
 
   /**
-   * Runs a lookup of a tuple that is not new, so that no skipped call must search. Otherwise a search that makes such
-   * lookups could cause itself again and again.
+   * Runs a lookup of a tuple that is not new, without calling `skipped`. Otherwise a search that makes such lookups
+   * could cause itself again and again. A call that cannot be compared counts as no match.
    */
   withoutSkips<Result>(lookUp: () => Result): Result {
     const reportsSkips = this.#reportsSkips;

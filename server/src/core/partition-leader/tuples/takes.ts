@@ -418,8 +418,8 @@ export class Takes implements Service<WaitingTake> {
   }
 
   /**
-   * W1: gives the take its unlocked matches. If there are not enough, it joins the wait queue. It gets `fallback` instead
-   * of a search that needs several turns, during which later waiters would overtake it.
+   * W1: gives the take its unlocked matches. If there are not enough, it joins the wait queue. It gets `fallback`, a
+   * free match, if it cannot find a better one at once: later waiters would overtake it meanwhile.
    */
   #match(waiter: WaitingTake, fallback?: TupleId): void {
     if (waiter.isCancelled) this.#sayNothing(waiter);
@@ -428,9 +428,9 @@ export class Takes implements Service<WaitingTake> {
       const finder = this.#finderFor(waiter);
       const newest = this.#wantsNewest(waiter.query) ? finder.newest(waiter.query) : undefined;
       const found = newest ?? finder.free(waiter.query);
-      if (found !== undefined) this.#serve(waiter, found);
-      else if (fallback !== undefined) this.#give(waiter, [fallback]);
-      else this.#search(waiter);
+      if (fallback !== undefined && found?.isEnough !== true) this.#give(waiter, [fallback]);
+      else if (found === undefined) this.#search(waiter);
+      else this.#serve(waiter, found, fallback);
     }
   }
 
@@ -439,7 +439,7 @@ export class Takes implements Service<WaitingTake> {
     return deeperThan !== undefined || (isPipeline === true && isShortOfRoom(this.#context, space));
   }
 
-  #serve(waiter: WaitingTake, found: FreeMatches): void {
+  #serve(waiter: WaitingTake, found: FreeMatches, fallback?: TupleId): void {
     const { query } = waiter;
     if (found.isEnough && found.tuples.length < query.min) {
       this.#end(waiter, minTooLarge(query.min, found.tuples.length));
@@ -448,8 +448,9 @@ export class Takes implements Service<WaitingTake> {
     // Semantics 3.34: a take that neither waits nor claims must not miss the jobs of an index that is being built.
     const mayMiss = found.isPending && waiter.hadNoWait && query.claim === undefined;
     if (found.isEnough && !mayMiss) {
-      if (!this.#context.waitQueue.serveEarlier(waiter, found.tuples))
-        this.#give(waiter, found.tuples);
+      const choice = this.#context.waitQueue.serveEarlier(waiter, found.tuples);
+      if (choice === 'unknown' && fallback !== undefined) this.#give(waiter, [fallback]);
+      else if (choice !== 'changed') this.#give(waiter, found.tuples);
       return;
     }
     this.#enter(waiter, 'waiting');

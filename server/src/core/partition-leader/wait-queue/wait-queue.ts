@@ -25,8 +25,10 @@ const lanesPerHead = 4;
 /** A lane forgets the blocked tuples that are gone whenever it has this many more. */
 const pruneEvery = 4_096;
 
-/** `serveEarlier` nests at most so many calls, which limits the stack. */
+/** `serveEarlier` gives up if so many of its calls are nested, because the stack is limited. */
 const depthMax = 100;
+/** It also gives up if no more than this share of the comparisons is left. */
+const offersShare = 3 / 4;
 
 /** What the wait queue needs of its leader. */
 interface QueueContext {
@@ -62,6 +64,12 @@ interface Offer {
   readonly depth: number;
 }
 
+/**
+ * What a waiter can do with the tuples that it has chosen. `free`: take them. `changed`: nothing, because other waiters
+ * were served; the offer asks it again. `unknown`: it was too much work to find out whether earlier ones want them.
+ */
+export type Choice = 'free' | 'changed' | 'unknown';
+
 const anyDemand: Demand = -1n;
 
 const offsets = new FieldOffsets();
@@ -77,6 +85,8 @@ export class WaitQueue {
   readonly #byShare = new SetMap<FairShare, Lane>();
   readonly #blocking = new Set<Lane>();
   readonly #needingSeveral = new Set<Lane>();
+  /** The waiters whose record could not be offered to all others. */
+  readonly #cutShort = new WeakSet<Waiter>();
   #current: Offer | undefined;
   #count = 0;
   /** How many waiters have left so far. */
@@ -187,29 +197,57 @@ export class WaitQueue {
   }
 
   /**
-   * Q1: call it if a waiter has chosen tuples during an offer. If earlier waiters want some of them, this offers them
-   * the rest of the delivery first. Returns whether one was served. The waiter must then take nothing, and is asked again.
+   * Offers a record that a waiter has found. If that needs too many comparisons, the waiter searches again. The second
+   * time, it gets the record.
    */
-  serveEarlier(waiter: Waiter, chosen: readonly TupleId[]): boolean {
+  offerFound(waiter: Waiter, row: Row): void {
+    const { state, comparisons } = this.#context;
+    this.#index.withoutSkips(() => this.offer(state.tuples.idOf(row)));
+    if (!comparisons.isSpent || waiter.lane?.head !== waiter) return;
+    if (this.#cutShort.has(waiter) && waiter.service.judge(waiter, row) === 'fits')
+      waiter.service.serve(waiter, row);
+    else this.recheck(waiter.lane);
+    this.#cutShort.add(waiter);
+  }
+
+  /**
+   * Q1: call it if a waiter has chosen tuples during an offer. If earlier waiters want some of them, this offers them
+   * the rest of the delivery first.
+   */
+  serveEarlier(waiter: Waiter, chosen: readonly TupleId[]): Choice {
     const current = this.#current;
-    if (current === undefined || current.depth === depthMax || this.#index.count < 2) return false;
-    const isWanted = (tuple: TupleId): boolean =>
-      precedes(this.nextFor(this.#context.state.tuples.rowOf(tuple))?.lane, waiter.lane);
-    const wanted = chosen.filter((tuple) => tuple !== current.tuple && isWanted(tuple));
-    if (wanted.length === 0) return false;
+    if (current === undefined || this.#index.count < 2) return 'free';
+    const wanted: TupleId[] = [];
+    for (const tuple of chosen) {
+      if (tuple === current.tuple) continue;
+      if (current.depth === depthMax || !this.#hasSpareWork) return 'unknown';
+      const first = this.nextFor(this.#context.state.tuples.rowOf(tuple));
+      if (precedes(first?.lane, waiter.lane)) wanted.push(tuple);
+    }
+    return wanted.length === 0 ? 'free' : this.#offerRest(current, waiter, wanted);
+  }
+
+  #offerRest(current: Offer, before: Waiter, wanted: readonly TupleId[]): Choice {
     const { locks, freed } = this.#context;
     const delivery = current.delivery ?? byAge([...freed, ...wanted]);
     const newest = wanted.reduce((max: number, tuple) => Math.max(max, tuple), 0);
     const removals = this.#removals;
-    for (let at = current.next; at < delivery.length; at += 1) {
+    for (let at = current.next; at < delivery.length && this.#hasSpareWork; at += 1) {
       const tuple = delivery[at] as TupleId;
       if (locks.isTaken(tuple)) continue;
       const earlier = this.#removals;
-      this.#offer({ tuple, delivery, next: at + 1, before: waiter, depth: current.depth + 1 });
+      this.#offer({ tuple, delivery, next: at + 1, before, depth: current.depth + 1 });
       // Going on while waiters are served spares the chooser a search for each of them.
       if (tuple >= newest && this.#removals === earlier) break;
     }
-    return this.#removals > removals;
+    if (this.#removals > removals) return 'changed';
+    return this.#hasSpareWork ? 'free' : 'unknown';
+  }
+
+  /** `serveEarlier` must leave most comparisons to the offers themselves. */
+  get #hasSpareWork(): boolean {
+    const { comparisons, state } = this.#context;
+    return comparisons.end - comparisons.bytes > offersShare * state.limits.comparedBytesMax;
   }
 
   #offer(offer: Offer): void {
@@ -231,7 +269,7 @@ export class WaitQueue {
     let passed: Set<Lane> | undefined;
     let blocked: Demand = 0n;
     const isNext = (lane: Lane): boolean => {
-      if (passed?.has(lane)) return false;
+      if (passed?.has(lane) || (!isStrict && isLaterRival(lane, before?.lane))) return false;
       const verdict = lane.head.service.judge(lane.head, row);
       return verdict !== 'none' && (isStrict || verdict !== 'lacks');
     };
@@ -449,7 +487,12 @@ function byAge(tuples: TupleId[]): readonly TupleId[] {
   return tuples.filter((tuple, at) => tuple !== tuples[at - 1]);
 }
 
-/** Semantics 16.2. False if one of them is not in the queue. */
+/** Such a lane must not end an offer: by age, it can hide one that precedes `other`. */
+function isLaterRival(lane: Lane, other: Lane | undefined): boolean {
+  return other?.rivals !== undefined && lane.rivals === other.rivals && !precedes(lane, other);
+}
+
+/** Whether `one` is served first (semantics 16.2). False if one of them is not in the queue. */
 function precedes(one: Lane | undefined, other: Lane | undefined): boolean {
   if (one === undefined || other === undefined) return false;
   return one.rivals === other.rivals ? isEarlier(one, other) : isBefore(one, other);

@@ -19,7 +19,7 @@ export type Fit = 'fits' | 'busy' | 'lacks' | 'none';
 /** Serves one kind of waiter. A waiter that gets its tuples must leave the queue. */
 export interface Service<W extends Waiter = Waiter> {
   judge(waiter: W, row: Row): Fit;
-  /** It is the turn of this waiter, and the row fits. Before it gets other tuples, it must call `serveEarlier`. */
+  /** It is the turn of this waiter, and the row fits. To give it other tuples, first ask `serveEarlier`. */
   serve(waiter: W, row: Row): void;
   /** It may have missed a match, and must search. */
   search(waiter: W): void;

@@ -4,6 +4,7 @@ import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { type Row, untakenStates } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-costs.ts';
+import { isBefore } from '../search/ranked-list.ts';
 import type { SlicedSearch } from '../search/searches.ts';
 import { type FreeMatches, FreeMatchFinder } from '../tuples/free-match-finder.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
@@ -12,10 +13,7 @@ import type { TransactionWaiter } from './transaction-waiter.ts';
 /** How many searches for the waiters of one space can need several turns at a time. A new leader can need a million. */
 const slicedMax = 4;
 
-/**
- * A waiter looks at this many matching records. If all of them are promised to others, it is offered each one that
- * stays.
- */
+/** A waiter looks at this many matching records at a time. Each one that is busy is offered to it later. */
 const matchesMax = 16;
 
 interface Sliced {
@@ -50,7 +48,9 @@ export class WaiterSearches {
     const { query } = waiter;
     const finder = new FreeMatchFinder(this.#context, {
       isAhead: () => true,
-      isBehind: (other) => other !== waiter,
+      // During a search of several turns, the queue passes over this waiter, and can name a later one.
+      isBehind: (other) =>
+        waiter.search === undefined ? other !== waiter : isBefore(other, waiter),
       needed: query.max,
     });
     const found = finder.free(query);
@@ -64,11 +64,10 @@ export class WaiterSearches {
       choose: (known) => finder.knowing(known).free(query),
     });
     this.#continue(waiter, search, () => {
-      const { lane } = waiter;
       this.#decide(waiter, search.choice);
       // The search has not noticed the jobs whose turn has come meanwhile.
       const hasOpened = queues.openingsFor(query.space, query.template) !== openings;
-      if (lane !== undefined && (hasOpened || waiter.lane === undefined)) waitQueue.recheck(lane);
+      if (waiter.lane !== undefined && hasOpened) waitQueue.recheck(waiter.lane);
     });
   }
 
@@ -77,23 +76,28 @@ export class WaiterSearches {
     // ones here.
     const isNews = !waiter.spansPartitions || fingerprintOf(tuples) !== waiter.seen;
     if (isEnough && isNews) {
-      if (!this.#context.waitQueue.serveEarlier(waiter, tuples)) this.#give(waiter, tuples);
+      if (this.#context.waitQueue.serveEarlier(waiter, tuples) !== 'changed')
+        this.#give(waiter, tuples);
     } else if (waiter.lane !== undefined) waiter.lane.lacking = waiter.query.min - tuples.length;
   }
 
-  /** Offers a record that the waiter could have to the queue. */
+  /** Offers the records that fit the waiter to the queue, until it has one. */
   findRecord(waiter: TransactionWaiter): void {
-    const { state, waitQueue, limits } = this.#context;
-    const { space, need, service, demand } = waiter;
-    const asker = { demand, isBehind: (other: object) => other !== waiter };
-    const fits = (row: Row): boolean =>
-      service.judge(waiter, row) === 'fits' && !waitQueue.keepsFrom(row, asker);
+    const { state, locks, waitQueue, limits, comparisons } = this.#context;
+    const { space, need, service } = waiter;
     const template = need?.amount?.earlier?.length ? waiter.query.template : waiter.template;
-    const query = { space, template, states: untakenStates, max: matchesMax };
+    const isLeft = (row: Row): boolean => !locks.isTaken(state.tuples.idOf(row));
+    const query = { space, template, states: untakenStates, max: matchesMax, filter: isLeft };
     const search = this.#context.searchFor(query);
     const offer = (): void => {
-      const row = search.rows().find(fits);
-      if (row !== undefined) waitQueue.offer(state.tuples.idOf(row));
+      const rows = search.rows();
+      for (const row of rows) {
+        if (waiter.lane === undefined || service.judge(waiter, row) !== 'fits') continue;
+        waitQueue.offerFound(waiter, row);
+        if (comparisons.isSpent) break;
+      }
+      if (waiter.lane && rows.length === matchesMax && !rows.every(isLeft))
+        waitQueue.recheck(waiter.lane);
     };
     if (search.begin(limits.searchSliceRows * rowBytes)) offer();
     else this.#continue(waiter, search, offer);
@@ -115,8 +119,11 @@ export class WaiterSearches {
     sliced.count += 1;
     waiter.search = search;
     this.#context.searches.add(undefined, search, () => {
+      const { lane } = waiter;
       this.#end(waiter);
       done();
+      // The waiters behind it have not searched, and there can be more matches.
+      if (lane !== undefined && waiter.lane === undefined) this.#context.waitQueue.recheck(lane);
     });
   }
 

@@ -1,9 +1,18 @@
-/** One delivery for many waiters, some of which choose among its tuples. */
-import { decodeTuple, type FieldPath, fieldPaths } from '@tuplet/proto';
+/** The order in which waiters get a delivery, and searches that need several turns. */
+import { decodeTuple, type FieldPath, fieldPaths, type Template } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
+import {
+  counterOf,
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type TupleId,
+} from '../../../../base/ids.ts';
 import { toByteString } from '../../../../schema/fields.ts';
 import type { Query } from '../../../../schema/gen/coordination.ts';
+import type { Need } from '../../../../schema/gen/log.ts';
+import { waitRequest } from '../../../partition/test/testing-driver.ts';
 import {
   any,
   define,
@@ -20,6 +29,7 @@ import {
   testSpace,
   union,
   withSession,
+  write,
 } from '../../test/testing-bed.ts';
 
 const highestFirst = { field: fieldPaths[1] as FieldPath, isDescending: true };
@@ -108,4 +118,100 @@ test('a leader rests although each search of a waiter uses up its comparisons', 
     group.receive(1, { kind: 'validate', ...waiting });
     t.true(rests(group), `${comparedBytesMax} bytes`);
   }
+});
+
+test('a take of several jobs waits for a rate that only a take in flight has used up [7.9]', (t) => {
+  const group = newGroup();
+  define(group, 'n', { total: { atOnce: 0, max: 2, perMs: 500 } });
+  put(group, ...[1, 2, 3].map((number) => newTuple('n', number)));
+  rests(group);
+  wait(group, [query(template('n', any)), query(template('n', any), { min: 2, max: 2 })]);
+  for (const _ of ['the refresh', 'the end of the first take']) {
+    rests(group);
+    group.pass(1_000);
+  }
+  rests(group);
+  t.deepEqual(
+    group.take('result').map((said) => handed(said).length),
+    [1, 2],
+  );
+});
+
+test('waiters that choose get a long chain of tuples in their order [16.2]', (t) => {
+  const numbers = Array.from({ length: 150 }, (_, at) => at);
+  const queries = numbers.toReversed().map((number) =>
+    query(
+      union(
+        [
+          ['n', number + 1],
+          ['n', number],
+        ],
+        true,
+      ),
+    ),
+  );
+  t.deepEqual(deliver(queries, numbers), numbers.toReversed());
+});
+
+/** Lets a job of another partition wait. A lower `id` is older. */
+function addJob(group: TestingPartition, id: number, wanted: Template, need: Partial<Need>): void {
+  const job = { tuple: idIn(2 as PartitionId, id) as TupleId, revision: 2 as LogIndex };
+  const request = waitRequest(job, wanted.bytes.subarray(wanted.start, wanted.end), testSpace);
+  group.state.waits.add({ ...request, sinceMs: id, need: { ...(request.need as Need), ...need } });
+}
+
+/** The ids of the jobs that the leader wakes until it rests. */
+function woken(group: TestingPartition): number[] {
+  if (!rests(group)) throw new Error('the leader does not rest');
+  const jobs = group.between.flatMap(({ message }) =>
+    message.kind === 'wake' ? message.jobs : [],
+  );
+  return jobs.map(({ tuple }) => counterOf(tuple)).sort();
+}
+
+/** A group in which each search needs several turns. The records `['n', key, 3]` come last. */
+function withRecords(...keys: readonly number[]): TestingPartition {
+  const group = newGroup(1, {
+    comparedBytesMax: 2_500,
+    searchSliceRows: 2,
+    tupleIndexRowsMin: 1_000,
+  });
+  put(group, ...Array.from({ length: 200 }, () => newTuple('n', 99, 0)));
+  put(group, ...keys.map((key) => newTuple('n', key, 3)));
+  return group;
+}
+
+const three = template('n', any, range(3));
+const takesThree = { takes: false, amount: { field: 2, delta: -3 } };
+
+test('the next waiter looks for another record after a long search of the first [16.1]', (t) => {
+  const group = withRecords(1, 2);
+  for (const id of [1, 2]) addJob(group, id, three, takesThree);
+  t.deepEqual(woken(group), [1, 2]);
+});
+
+test('a waiter with a long search leaves no tuple to a later one that blocks [16.4]', (t) => {
+  const group = withRecords(1);
+  define(group, 'n', { forbidsOvertaking: true });
+  wait(group, [query(template('n', 1, any), { min: 2, max: 2 })]);
+  rests(group);
+  addJob(group, 1, three, { count: 1 });
+  t.deepEqual(woken(group), [1]);
+});
+
+test('a waiter gets its record although the others cannot be compared with it in one turn [16.1]', (t) => {
+  const group = newGroup();
+  group.receive(99, write(group, undefined, newTuple('n', 3, [...Array(20_000).fill(1), -1])));
+  rests(group);
+  const lists = Array.from(
+    { length: 40 },
+    (_, at) => ({ kind: 'list-of', matcher: range(0, 5 + at) }) as const,
+  );
+  wait(
+    group,
+    lists.map((list) => query(template('n', any, list))),
+  );
+  rests(group);
+  addJob(group, 1, template('n', range(3), any), { takes: false, amount: { field: 1, delta: -3 } });
+  t.deepEqual(woken(group), [1]);
 });
