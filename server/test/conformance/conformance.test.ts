@@ -63,9 +63,14 @@ async function inSlot(run: () => Promise<void>): Promise<void> {
 
 for (const [feature, cases] of Object.entries(features)) {
   for (const [title, body] of Object.entries(cases)) {
+    // Such a case must make hundreds of calls before its timeout, so it runs alone. Each split is a conflict for it
+    // (semantics 15.3), so it cannot end while partitions split all the time.
+    const isLong = title.startsWith('a long transaction');
+    if (isLong && setup === 'churning') continue;
     for (const sdk of sdks) {
-      test(`${sdk.name}, ${feature}: ${title}`, (t) =>
-        inSlot(() => new Fixture(t, { ...sdk, address, observer }).run(body)));
+      (isLong ? test.serial : test)(`${sdk.name}, ${feature}: ${title}`, (t) =>
+        inSlot(() => new Fixture(t, { ...sdk, address, observer }).run(body)),
+      );
     }
   }
 }
