@@ -86,7 +86,7 @@ const elections: readonly Mutant[] = [
   one(
     'a replica campaigns with an unapplied configuration',
     election,
-    "if (raft.log.unappliedChange(raft.log.committed) !== undefined)\n        return 'change-unapplied';",
+    "if (raft.unappliedChange(raft.log.committed) !== undefined)\n        return 'change-unapplied';",
     '',
     'membership',
   ),

@@ -29,7 +29,7 @@ export function campaign(raft: RaftState, isTransfer: boolean): CampaignOutcome 
   if (!raft.isPromotable()) return 'not-promotable';
   // Start no election with an unapplied change. The replica might count votes with an outdated
   // configuration.
-  if (raft.log.unappliedChange(raft.log.committed) !== undefined) return 'change-unapplied';
+  if (raft.unappliedChange(raft.log.committed) !== undefined) return 'change-unapplied';
   if (raft.options.preVote && !isTransfer) startPreVote(raft);
   else startVote(raft, isTransfer);
   return 'begun';
@@ -84,7 +84,7 @@ export function hearCommitted(raft: RaftState, { commit, commitTerm }: Message):
   log.commitTo(commit);
   // This election cannot succeed, because it counts votes with the old configuration. End it.
   const isCandidate = raft.role === Role.candidate || raft.role === Role.preCandidate;
-  if (isCandidate && log.unappliedChange(commit) !== undefined) {
+  if (isCandidate && raft.unappliedChange(commit) !== undefined) {
     becomeFollower(raft, raft.term, noReplica);
   }
 }
@@ -175,7 +175,7 @@ function becomeLeader(raft: RaftState): void {
   self.active = true;
   // Accept no change until all these entries are applied, because one of them may be a change.
   raft.pendingChangeIndex = raft.log.lastIndex;
-  const change = raft.log.unappliedChange(raft.log.lastIndex);
+  const change = raft.unappliedChange(raft.log.lastIndex);
   if (change !== undefined) noteLeaving(raft, change);
   raft.log.push(new Entry(raft.term, raft.log.lastIndex + 1, EntryKind.normal, noBytes));
 }

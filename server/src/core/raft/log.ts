@@ -223,9 +223,9 @@ export class RaftLog {
     return this.incoming === null ? Math.min(this.committed, this.durable) : this.applied;
   }
 
-  /** The last change of the configuration that is not applied, up to an index. */
-  unappliedChange(upTo: number): Entry | undefined {
-    for (let index = upTo; index > this.applied && index >= this.firstIndex; index -= 1) {
+  /** The last change of the configuration in a range of indexes. */
+  lastChange(after: number, upTo: number): Entry | undefined {
+    for (let index = upTo; index > after && index >= this.firstIndex; index -= 1) {
       const entry = this.entry(index);
       if (entry.kind === EntryKind.change) return entry;
     }

@@ -110,6 +110,7 @@ function rejectionOf(raft: RaftState, change: Change): ProposalRejection | undef
 export function applyChangeEntry(raft: RaftState, entry: Entry): Configuration {
   assert(entry.kind === EntryKind.change, 'the entry must be a change of the configuration');
   assert(entry.index <= raft.log.committed, 'only committed entries can be applied');
+  if (entry.index <= raft.configurationIndex) return raft.tracker.configuration;
   const outcome = applyChange(raft.tracker.configuration, decodeChange(entry.payload));
   assert(outcome.kind === 'changed', 'a committed change must be valid');
   useConfiguration(raft, outcome.configuration, entry.index);

@@ -171,8 +171,8 @@ export class RaftNode extends RaftState {
   }
 
   /**
-   * Call it when you apply an entry of the kind `change`. Returns the new configuration, which is
-   * used from now on.
+   * Call it when you apply an entry of the kind `change`, or earlier if it is committed. Returns the
+   * configuration that is used from now on. A second call for an entry does nothing.
    */
   applyChange(entry: Entry): Configuration {
     return applyChangeEntry(this, entry);
@@ -324,7 +324,7 @@ export class RaftNode extends RaftState {
     const { log } = this;
     // A snapshot that is not installed yet contains all earlier changes.
     if (log.incoming !== null) return log.incoming.index;
-    return log.unappliedChange(log.lastIndex)?.index ?? this.configurationIndex;
+    return this.unappliedChange(log.lastIndex)?.index ?? this.configurationIndex;
   }
 
   status(): RaftStatus {

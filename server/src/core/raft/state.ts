@@ -5,7 +5,7 @@ import type { Configuration } from './configuration.ts';
 import { randomElectionTicks } from './election-timeout.ts';
 import { type Progress, ProgressState, Tracker } from './follower-progress.ts';
 import { RaftLog, type StoredLog } from './log.ts';
-import { type Message, MessageKind, noReplica } from './message.ts';
+import { type Entry, type Message, MessageKind, noReplica } from './message.ts';
 import { assertOptions, type RaftOptions } from './options.ts';
 import { ReadQueue } from './read-index.ts';
 
@@ -131,6 +131,11 @@ export class RaftState {
    */
   hasCommittedInTerm(): boolean {
     return this.log.term(this.log.committed) === this.term;
+  }
+
+  /** The last change of the configuration up to an index that has not taken effect. */
+  unappliedChange(upTo: number): Entry | undefined {
+    return this.log.lastChange(Math.max(this.log.applied, this.configurationIndex), upTo);
   }
 
   /** Sends a message at once, or when everything that it depends on is on disk. */

@@ -262,7 +262,7 @@ export abstract class Group<Command, Outcome = unknown> {
       .flatMap((entry) => this.#read(entry) ?? []);
   }
 
-  /** Whether the state is wrong, see `PartitionState.isTainted`. The group then applies nothing more. */
+  /** Whether the state is wrong, see `PartitionState.isTainted`. The group then applies only changes of its members. */
   get isTainted(): boolean {
     return false;
   }
@@ -274,7 +274,8 @@ export abstract class Group<Command, Outcome = unknown> {
 
   /** Whether a snapshot can be written now. */
   get canSnapshot(): boolean {
-    return !this.isTainted;
+    // A snapshot stores the configuration, which a taint can have left ahead of the state.
+    return !this.isTainted && this.replica.configurationIndex <= this.appliedIndex;
   }
 
   /** The last entry that was applied correctly. */
@@ -569,7 +570,7 @@ export abstract class Group<Command, Outcome = unknown> {
     if (best === undefined) return;
     if (best !== replica.id) replica.transferLeader(best);
     // An unapplied change of the configuration may add a voter with a better state.
-    else if (replica.log.unappliedChange(replica.lastIndex) === undefined) this.acceptTaint();
+    else if (replica.unappliedChange(replica.lastIndex) === undefined) this.acceptTaint();
   }
 
   /**
@@ -631,8 +632,10 @@ export abstract class Group<Command, Outcome = unknown> {
   /** Applies committed entries until there are none, the slice is over or `countMax` is reached. */
   applyCommitted(slice: Slice, countMax: number): void {
     const { replica } = this;
-    for (let count = 0; count < countMax && this.hasCommitted && !slice.over(); count += 1)
-      this.#apply(replica.log.entry(this.appliedIndex + 1), slice.nowMs);
+    for (let left = countMax; left > 0 && this.hasCommitted && !slice.over(); left -= 1)
+      // Without its changes of the members, a tainted replica could not campaign, and the group may need its log.
+      if (this.isTainted) replica.applyChanges();
+      else this.#apply(replica.log.entry(this.appliedIndex + 1), slice.nowMs);
     replica.applied(this.appliedIndex);
     // Raft may now leave a joint configuration. If that removes this leader, it can propose no more.
     this.settleRole(slice.nowMs);
@@ -640,7 +643,8 @@ export abstract class Group<Command, Outcome = unknown> {
 
   /** Whether there are entries to apply. */
   get hasCommitted(): boolean {
-    return this.replica.log.appliable > this.appliedIndex && !this.isTainted;
+    const { replica } = this;
+    return this.isTainted ? replica.hasUncheckedEntries : replica.log.appliable > this.appliedIndex;
   }
 
   /**

@@ -71,6 +71,8 @@ export class Replica extends RaftNode {
   readonly #ports: ReplicaPorts;
   /** The last commit index in a batch. */
   #writtenCommit: number;
+  /** The last entry that `applyChanges` has looked at. */
+  #checkedIndex = 0;
   #installation: Installation | undefined;
   /** The role and the leader that the host knows. */
   #toldRole: Role = Role.follower;
@@ -105,7 +107,7 @@ export class Replica extends RaftNode {
     return this.role === Role.leader;
   }
 
-  /** The members of the group after the last applied entry. */
+  /** The members of the group after the last applied change. */
   get configuration(): Configuration {
     return this.tracker.configuration;
   }
@@ -195,12 +197,25 @@ export class Replica extends RaftNode {
     this.written(write);
   }
 
+  /** Whether there are committed entries that `applyChanges` has not looked at. */
+  get hasUncheckedEntries(): boolean {
+    return this.log.appliable > Math.max(this.log.applied, this.#checkedIndex);
+  }
+
+  /** Applies the committed changes of the configuration, ahead of the state machine. */
+  applyChanges(): void {
+    const { log } = this;
+    const first = Math.max(log.applied, this.#checkedIndex) + 1;
+    for (let index = first; index <= log.appliable; index += 1) {
+      const entry = log.entry(index);
+      if (entry.kind === EntryKind.change) this.applyChange(entry);
+      this.#checkedIndex = index;
+    }
+  }
+
   /** The state machine has loaded a snapshot, instead of applying the committed entries up to it. */
   skipTo(snapshot: Snapshot): void {
-    for (let index = this.log.applied + 1; index <= snapshot.index; index += 1) {
-      const entry = this.log.entry(index);
-      if (entry.kind === EntryKind.change) this.applyChange(entry);
-    }
+    this.applyChanges();
     this.applied(snapshot.index);
     this.snapshotCut(snapshot);
   }

@@ -11,6 +11,7 @@ import { Prng } from '../../../../../test/prng.ts';
 import { type FileAddress, placeAt } from '../../../../base/file-address.ts';
 import type { SessionId, TupleId } from '../../../../base/ids.ts';
 import { deletion } from '../../../../core/partition/test/testing-changes.ts';
+import { StepKind } from '../../../../core/raft/configuration-change.ts';
 import type { HostEvent } from '../../context/host-event.ts';
 import type { PartitionHost } from '../../partition-host.ts';
 import {
@@ -243,6 +244,25 @@ test('a partition continues if one entry taints all its replicas [4.31]', async 
   // The entry does not name its tuples, so the leader cannot read them first.
   cluster.router(leader).send(p1, { kind: 'drop-space', space: defaultSpace });
   await checkWhole(t, cluster, []);
+});
+
+test('a tainted replica with the longest log is elected, although the members have changed since [4.31]', async (t) => {
+  const { cluster, leader, followers, ids } = await three();
+  const [behind, down] = followers;
+  await removeAnywhere(cluster, ids.slice(0, 1));
+  for (const kind of [StepKind.learner, StepKind.voter])
+    await cluster.change(p1, { kind, replica: down.id });
+  await cluster.run(1_000);
+  for (const node of followers) node.crash(true);
+  cluster.router(leader).mutate(p1, deletion(ids[1] as TupleId));
+  await cluster.run(100);
+  leader.crash(true);
+  damageJob(leader.disk, 0);
+  await cluster.boot(leader, behind);
+  t.true(cluster.host(leader).stateOfPartition(p1).isTainted);
+  t.is(await cluster.leaderOf(p1), behind);
+  await cluster.boot(down);
+  await checkWhole(t, cluster, numbers(2, 60));
 });
 
 test('a tuple that is damaged on all replicas is lost, but not while one of them is down [4.31]', async (t) => {
