@@ -71,7 +71,7 @@ export function historyHandler(
   ports: HistoryPorts,
   name: 'searchHistory' | 'removeHistory' = 'searchHistory',
 ): (stream: Stream) => void {
-  const removes = name === 'removeHistory' || undefined;
+  const removes = name === 'removeHistory';
   /** The client of each running search. A cancelled one counts until its work has ended. */
   const clients: string[] = [];
   const serve = async (stream: Stream, peer: string): Promise<Uint8Array> => {
@@ -88,7 +88,12 @@ export function historyHandler(
     const isCancelled = (): boolean => stream.cancelled;
     // The search keeps its template, and the router knows a large one by its identity.
     const template = request.template?.slice() ?? null;
-    const wanted = { ...pageRequestOf({ ...request, template }, space), removes, isCancelled };
+    let removed = 0;
+    const countRemoved = (count: number): void => {
+      removed += count;
+    };
+    const onRemoved = removes ? countRemoved : undefined;
+    const wanted = { ...pageRequestOf({ ...request, template }, space), onRemoved, isCancelled };
     const client = caller?.permissions.user ?? peer.slice(0, peer.lastIndexOf(':'));
     const own = clients.filter((each) => each === client).length;
     if (own >= clientSearchesMax || clients.length >= searchesMax) throw new RejectedError(busy);
@@ -98,13 +103,13 @@ export function historyHandler(
     );
     if (isFailure(page)) throw new RejectedError(page);
     // Only an empty page can be the result of a template that never matches.
-    const checked = page.jobs.length + (page.removed ?? 0) === 0 ? template : null;
+    const checked = page.jobs.length + removed === 0 ? template : null;
     const mismatch = await new Promise<Failure | undefined>((done) =>
       ports.checkTemplate(ref, checked ?? undefined, done),
     );
     if (mismatch !== undefined) throw new RejectedError(mismatch);
     if (removes)
-      return removeHistory.response.encode({ count: page.removed, nextPageToken: page.cursor });
+      return removeHistory.response.encode({ count: removed, nextPageToken: page.cursor });
     const showsWorkers = caller?.has('observe', space.record.name) ?? true;
     const reply = searchHistory.response.encode({
       jobs: page.jobs.map((job) => finishedJobOf(job, showsWorkers)),

@@ -30,16 +30,14 @@ export interface PageRequest {
   readonly cursor: string;
   /** See `queryFingerprint`. */
   readonly fingerprint: string;
-  /** Whether to remove the jobs instead of returning them. */
-  readonly removes?: true | undefined;
+  /** If set, the jobs are removed instead of returned. It gets their numbers, also if the page then fails. */
+  readonly onRemoved?: ((count: number) => void) | undefined;
   /** Whether the client no longer waits for the page. */
   readonly isCancelled: () => boolean;
 }
 
 export interface HistoryPage {
   readonly jobs: readonly FinishedJob[];
-  /** Number of jobs that were removed. */
-  readonly removed: number;
   /** Empty on the last page. */
   readonly cursor: string;
   /** See `SpaceHistory`. */
@@ -71,7 +69,7 @@ interface Source {
 /** Returns the next page of a search. Each page gets further, but it can be empty. */
 export async function historyPage(
   sources: PageSources,
-  { query, max, cursor, fingerprint, removes, isCancelled }: PageRequest,
+  { query, max, cursor, fingerprint, onRemoved, isCancelled }: PageRequest,
 ): Promise<HistoryPage | Failure> {
   const { clock, map } = sources;
   const { lineage } = map;
@@ -79,9 +77,9 @@ export async function historyPage(
   if (begun === undefined) return cursorInvalid;
   let { sinceMs, isCut } = begun;
   const endMs = clock.monotonicMs() + pageMs;
+  const removes = onRemoved && true;
   const jobs: FinishedJob[] = [];
   let bytes = 0;
-  let removed = 0;
   for (let isFirst = true; jobs.length < max; isFirst = false) {
     const newest = newestOf(begun.all);
     if (newest === undefined) break;
@@ -108,17 +106,17 @@ export async function historyPage(
         refill(sources, source, { query, removes, ...share, needsOne: source === newest }),
       ),
     );
+    for (const found of answers) if (!isFailure(found)) onRemoved?.(found.removed ?? 0);
     for (const found of answers) {
       if (isFailure(found)) return found;
       // Y4: the first page must know all partitions, because a child can have jobs that have already ended.
       if (cursor === '' && (found.layout ?? 0) > lineage.layout) return layoutChanged;
       sinceMs = Math.max(sinceMs, found.sinceMs);
       isCut ||= found.isCut;
-      removed += found.removed ?? 0;
     }
   }
   const next = cursorOf(fingerprint, { all: begun.all, sinceMs, isCut });
-  return { jobs, removed, cursor: next, sinceMs, isCut };
+  return { jobs, cursor: next, sinceMs, isCut };
 }
 
 /** No match that a source still has can have ended later than this. */

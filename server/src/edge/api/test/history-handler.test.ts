@@ -44,7 +44,7 @@ test('a client has 4 searches at a time and a node 16, and a cancelled one count
   t.true(running[0]?.request.isCancelled());
   await search(1, 1);
   t.is(running.length, 4);
-  running[0]?.end({ jobs: [], removed: 0, cursor: '', sinceMs: 0, isCut: false });
+  running[0]?.end({ jobs: [], cursor: '', sinceMs: 0, isCut: false });
   await nextTurn();
   await search(1, 1);
   t.is(running.length, 5);

@@ -395,8 +395,9 @@ function changeJobs(making: Making, request: ChangeJobsRequest): Call | Failure 
   const { maker, number, space } = making;
   const target = space.target(request.template, 'template', true);
   if (isFailure(target)) return target;
-  // Only the partition of a tag knows its fields. The others must not change jobs if that one rejects the call.
-  if (!request.isChecked && target.template.alternatives.length > 1 && target.partitions.length > 1)
+  // Only the partition of a tag knows its fields. The others must not change jobs if that one rejects the call. Even
+  // tags that share a partition now can split during the call.
+  if (!request.isChecked && target.template.alternatives.length > 1)
     return run(making, afterFieldChecks(space, { ...request, template: request.template.slice() }));
   const states = request.states.reduce((bits, state) => bits | (1 << stateNumbers[state]), 0);
   const selection = { space: space.id, template: target.template, states };

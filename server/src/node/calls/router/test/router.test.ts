@@ -1,4 +1,4 @@
-import { encodeValue, fieldPaths } from '@tuplet/proto';
+import { encodeTemplate, encodeValue, fieldPaths } from '@tuplet/proto';
 import test from 'ava';
 import {
   any,
@@ -1116,6 +1116,22 @@ test('the router asks for the map before it rejects a revision of an unknown chi
   });
   t.deepEqual(answers, []);
   t.is(bench.looks.length, 1);
+});
+
+test('a delete checks the fields of its tags first, even if they share a partition until it splits [7.16]', (t) => {
+  const bench = new RouterBench({ partitions: 1 });
+  const alternatives = ['seat', 'order'].map((value) => ({
+    matchers: [{ kind: 'actual', value } as const],
+    rest: true,
+  }));
+  const all = { space: jobs, template: encodeTemplate(alternatives), states: ['ready'] } as const;
+  bench.call({
+    kind: 'change-jobs',
+    ...all,
+    change: { kind: 'delete', reason: '' },
+    waitMs: 1_000,
+  });
+  t.like(bench.sent(), [{ message: { kind: 'count', states: [] } }]);
 });
 
 test('B1: a cancel in several partitions ends only after a second round [5.29]', (t) => {
