@@ -32,7 +32,7 @@ async function withCells(space: Space): Promise<void> {
 }
 
 test('a run that is void ends at its next read, and its catch block has no effect [15.13]', async (t) => {
-  const { space } = await startHouse(t);
+  const { space } = await startHouse(t, { needsOneLayout: 'a split discards a run, too' });
   await withCells(space);
   const move = fromOutside(() =>
     space.transact((tx) => void [0, 1].map((at) => tx.put(['cell', at, 1]))),

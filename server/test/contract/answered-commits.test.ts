@@ -3,18 +3,16 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { t as m, type Space, type Transaction } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { OutboxMessages } from '../../src/core/partition-leader/tuples/outbox-delivery.ts';
-import { setup } from '../setup.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';
 
-/** Records can split between their keys, and their order is then inexact (semantics 6.17). */
-const ordered = setup === 'churning' ? test.serial.skip : test.serial;
 const jobs = ['job', m.int, m.int] as const;
 /** In real ms. A call that does not wait for the outcome ends much sooner. */
 const heldMs = 100;
 
 /** A commit of records is answered early without a lock on their tag. */
 async function start(t: ExecutionContext, priority?: number): Promise<House> {
-  const house = await startHouse(t);
+  const needsOneLayout = 'after a split between keys, the order of records is inexact';
+  const house = await startHouse(t, { needsOneLayout });
   await house.space.define('job', { key: 1, unique: true, ...(priority && { priority }) });
   return house;
 }
@@ -61,14 +59,14 @@ const takes: Record<string, (space: Space) => Promise<unknown>> = {
 };
 
 for (const [name, take] of Object.entries(takes)) {
-  ordered(`${name} gets the tuple of a commit before a newer one [15.1]`, async (t) => {
+  test.serial(`${name} gets the tuple of a commit before a newer one [15.1]`, async (t) => {
     const house = await start(t);
     const { space } = house;
     const later = (): Promise<unknown> => space.write(['job', 2, 0]).then(() => take(space));
     t.deepEqual(await rightAfter(t, house, (tx) => tx.write(['job', 1, 0]), later), ['job', 1, 0]);
   });
 
-  ordered(`${name} gets the urgent job of a commit before an older one [15.1]`, async (t) => {
+  test.serial(`${name} gets the urgent job of a commit before an older one [15.1]`, async (t) => {
     const house = await start(t, 2);
     const { space } = house;
     await space.write(['job', 1, 0]);
@@ -76,7 +74,7 @@ for (const [name, take] of Object.entries(takes)) {
     t.deepEqual(await rightAfter(t, house, write, () => take(space)), ['job', 2, 9]);
   });
 
-  ordered(`${name} does not pass a record that a commit has changed [15.1]`, async (t) => {
+  test.serial(`${name} does not pass a record that a commit has changed [15.1]`, async (t) => {
     const house = await start(t);
     const { space } = house;
     await space.writeMany([1, 2].map((id) => ['job', id, 0]));
@@ -85,7 +83,7 @@ for (const [name, take] of Object.entries(takes)) {
   });
 }
 
-ordered('a waiting take gets the tuple of a commit before a newer one [15.1]', async (t) => {
+test.serial('a waiting take gets the tuple of a commit before a newer one [15.1]', async (t) => {
   const house = await start(t);
   const { space, node } = house;
   const taking = space.take(jobs);
@@ -95,7 +93,7 @@ ordered('a waiting take gets the tuple of a commit before a newer one [15.1]', a
 });
 
 for (const priority of [undefined, 2])
-  ordered(
+  test.serial(
     `a waiting take gets the record that a commit has made a match, by ${priority ? 'priority' : 'age'} [15.1]`,
     async (t) => {
       const house = await start(t, priority);
@@ -108,7 +106,7 @@ for (const priority of [undefined, 2])
     },
   );
 
-ordered(
+test.serial(
   'a waiting take gets the urgent job of a commit before an older record [15.1]',
   async (t) => {
     const house = await start(t, 2);
@@ -121,7 +119,7 @@ ordered(
   },
 );
 
-ordered(
+test.serial(
   'a waiting claim gets the urgent job of a commit when a limit admits one [7.11]',
   async (t) => {
     const house = await startHouse(t);
@@ -278,7 +276,7 @@ const reads: Record<string, readonly [(space: Space) => Promise<unknown>, unknow
 };
 
 for (const [name, [read, expected]] of Object.entries(reads))
-  ordered(`${name} sees a commit, although a later write wakes it [15.1]`, async (t) => {
+  test.serial(`${name} sees a commit, although a later write wakes it [15.1]`, async (t) => {
     const house = await start(t);
     const { space } = house;
     await space.write(['job', 0, 0]);
@@ -295,7 +293,7 @@ for (const [name, [read, expected]] of Object.entries(reads))
     t.deepEqual(found, expected);
   });
 
-ordered('a waiting read gets the tuple of a commit before a newer one [15.1]', async (t) => {
+test.serial('a waiting read gets the tuple of a commit before a newer one [15.1]', async (t) => {
   const house = await start(t);
   const { space, node } = house;
   const reading = space.read(jobs);

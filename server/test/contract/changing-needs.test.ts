@@ -230,14 +230,19 @@ for (const way of [increment, wayNamed('waitFor')]) {
     }));
 
   test(`${way.name}: new fairness applies to the jobs that already wait [7.14, 16.2]`, (t) =>
-    Market.run(t, way, {}, async (market) => {
-      const names = ['first', 'second', 'third'];
-      await market.joinAll(names, { key: 'busy' });
-      await market.join('other');
-      await market.finish(market.space.define('order', { key: 2, fair: true, version: 2 }));
-      for (const name of [...names, 'other']) await market.untilWaiting(name);
-      t.deepEqual(await market.deliverFor('first', 'other'), ['first', 'other']);
-    }));
+    Market.run(
+      t,
+      way,
+      { house: { needsOneLayout: 'after a merge, keys begin their turns anew' } },
+      async (market) => {
+        const names = ['first', 'second', 'third'];
+        await market.joinAll(names, { key: 'busy' });
+        await market.join('other');
+        await market.finish(market.space.define('order', { key: 2, fair: true, version: 2 }));
+        for (const name of [...names, 'other']) await market.untilWaiting(name);
+        t.deepEqual(await market.deliverFor('first', 'other'), ['first', 'other']);
+      },
+    ));
 }
 
 test('an increment blocks the records that it could use, whatever bounds it has [16.4]', (t) =>

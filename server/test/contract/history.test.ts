@@ -268,7 +268,9 @@ test('a space that is in use gets a history, and loses it again [13.1]', async (
 });
 
 test('a history at its size limit says so, and an idle one becomes empty in time [13.3]', async (t) => {
-  const { node, shop } = await startShop(t, { keepDone: '10s', maxDoneBytes: 2 ** 20 });
+  const needsOneLayout = 'the limit is for one partition';
+  const quotas = { keepDone: '10s', maxDoneBytes: 2 ** 20 };
+  const { node, shop } = await startShop(t, quotas, { needsOneLayout });
   for (const from of [0, 500, 1_000]) {
     await finish(shop, from, from + 500, 900);
     await node.advance(20);

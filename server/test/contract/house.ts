@@ -55,6 +55,8 @@ type Partitions = contract.DescribeNodeResponse['partitions'];
 export interface HouseOptions extends TestNodeOptions {
   /** Why the test cannot run on a cluster. It then gets a single node, which can still split and merge. */
   readonly needsOneNode?: string;
+  /** Why the test cannot run while partitions split and merge at random. It can still split them itself. */
+  readonly needsOneLayout?: string;
 }
 
 /** For tests that count on each tuple of a quota. */
@@ -90,7 +92,7 @@ export function shareNodes(changesMax = 0): void {
 }
 
 async function startHost(t: ExecutionContext, options: HouseOptions = {}): Promise<Host> {
-  const { needsOneNode, ...rest } = options;
+  const { needsOneNode, needsOneLayout, ...rest } = options;
   const user = { test: t };
   let server: ContractServer | undefined;
   const started = await startTestNode(
@@ -98,6 +100,7 @@ async function startHost(t: ExecutionContext, options: HouseOptions = {}): Promi
     async (all) => {
       server = await startServer(t, all, all.clock, {
         needsOneNode: needsOneNode !== undefined,
+        needsOneLayout: needsOneLayout !== undefined,
         onFailure: (message) => failing(user.test)(message),
       });
       return server;

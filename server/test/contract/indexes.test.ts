@@ -129,8 +129,9 @@ async function compare(
 
 for (const seed of [1, 2, 3])
   test(`each template finds the same with and without indexes, while tuples change (seed ${seed}) [3.42]`, async (t) => {
-    const { client } = await startHouse(t);
-    // Only the tuples of one partition have a common age.
+    const { client } = await startHouse(t, {
+      needsOneLayout: 'only the tuples of one partition have a common age',
+    });
     await client.admin.createSpace('grid', { spread: false });
     const space = client.space('grid');
     if (seed > 1) await space.define('a', { key: 1, unique: true });

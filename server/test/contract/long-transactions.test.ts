@@ -173,7 +173,7 @@ for (const isLong of [false, true])
 test.serial(
   'a leader keeps no copies of the large records that a long transaction changes [15.2]',
   async (t) => {
-    const house = await startHouse(t);
+    const house = await startHouse(t, { needsOneLayout: 'it counts the work of one run' });
     await house.space.define('large', { key: 1, unique: true });
     await house.space.write(['large', 0, 0, 'x'.repeat(500_000)]);
     const { add } = Plan.prototype;

@@ -295,7 +295,8 @@ test('a removal leaves the events of a newer reader with the same name [12.1, 12
 
 test('a space that causes events faster than they become tuples is slowed down, and loses none [12.6]', async (t) => {
   const needsOneNode = 'through a link, one caller is too slow to get ahead of the readers';
-  const { client, bare } = await startHouse(t, { partitions: 1, needsOneNode });
+  const needsOneLayout = 'the readers catch up while a split holds the caller';
+  const { client, bare } = await startHouse(t, { partitions: 1, needsOneNode, needsOneLayout });
   await client.admin.createSpace('busy', { maxReaderBytes: 2 ** 16 });
   const space = client.space('busy');
   for (let at = 0; at < 64; at += 1) await space.readers.create(`none-${at}`, ['file', 'none']);

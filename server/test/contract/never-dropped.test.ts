@@ -520,7 +520,8 @@ test('a transaction finds a tuple behind thousands of jobs with steps [5.22]', a
 
 for (const how of ['take', 'transaction'] as const)
   test(`a ${how} needs few log entries to pass thousands of cancelled jobs [5.27]`, async (t) => {
-    const { space } = await startHouse(t, { needsOneNode: 'it counts the entries of one log' });
+    const needsOneLayout = 'it counts the entries of one log';
+    const { space } = await startHouse(t, { needsOneLayout });
     const any = ['job', m.int] as const;
     for (let batch = 0; batch < 3; batch += 1)
       await space.writeMany(Array.from({ length: 1_000 }, () => ['job', 0]));

@@ -4,7 +4,14 @@ import { t as m, metaOf, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { methods } from '../gateway/client.ts';
 import { any, template, tuple } from '../router/bench.ts';
-import { advanceUntil, commitOf, type House, jobs, startHouse } from './house.ts';
+import {
+  advanceUntil,
+  commitOf,
+  type House,
+  type HouseOptions,
+  jobs,
+  startHouse,
+} from './house.ts';
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
 const keysOf = (tuples: readonly (readonly unknown[])[]): number[] =>
@@ -16,10 +23,14 @@ interface Bed extends House {
 }
 
 /** The tag `item` has its second field as a unique key, and its third as the priority. */
-function both(title: string, run: (t: ExecutionContext, bed: Bed) => Promise<void>): void {
+function both(
+  title: string,
+  run: (t: ExecutionContext, bed: Bed) => Promise<void>,
+  options?: HouseOptions,
+): void {
   for (const isSplit of [false, true])
     test(`${isSplit ? 'split' : 'whole'}: ${title} [6.17]`, async (t) => {
-      const house = await startHouse(t, { partitions: 1 });
+      const house = await startHouse(t, { partitions: 1, ...options });
       await house.space.define('item', { key: 1, unique: true, priority: 2 });
       const spread = async (tag = 'item'): Promise<void> => {
         // A split can wait for a message that is resent after a pause.
@@ -581,39 +592,46 @@ both('a request id with other contents is a new request [4.16]', async (t, bed) 
   t.deepEqual(await all(), first);
 });
 
-both('the tuples of one call keep their order [3.24, 14.7]', async (t, bed) => {
-  const { space } = bed;
-  await space.define('job', { key: 1 });
-  await bed.spread('job');
-  const all = ['job', m.int] as const;
-  const jobsFrom = (first: number) => numbers(100).map((at) => ['job', first + at]);
-  const inOrder = (tuples: readonly (readonly unknown[])[]) => tuples.map(([, key]) => key);
-  await space.writeMany(jobsFrom(0));
-  await space.write(['start']);
-  await (await space.claim(['start'])).complete(jobsFrom(100));
-  await space.writeMany(jobsFrom(200));
-  t.deepEqual(inOrder(await space.readMany(all)), numbers(300));
+both(
+  'the tuples of one call keep their order [3.24, 14.7]',
+  async (t, bed) => {
+    const { space } = bed;
+    await space.define('job', { key: 1 });
+    await bed.spread('job');
+    const all = ['job', m.int] as const;
+    const jobsFrom = (first: number) => numbers(100).map((at) => ['job', first + at]);
+    const inOrder = (tuples: readonly (readonly unknown[])[]) => tuples.map(([, key]) => key);
+    await space.writeMany(jobsFrom(0));
+    await space.write(['start']);
+    await (await space.claim(['start'])).complete(jobsFrom(100));
+    await space.writeMany(jobsFrom(200));
+    t.deepEqual(inOrder(await space.readMany(all)), numbers(300));
 
-  const taken = [];
-  for (const _ of numbers(10)) taken.push(await space.take(all));
-  taken.push(...(await space.takeMany(all, { limit: 10, min: 10 })));
-  t.deepEqual(inOrder(taken), numbers(20));
+    const taken = [];
+    for (const _ of numbers(10)) taken.push(await space.take(all));
+    taken.push(...(await space.takeMany(all, { limit: 10, min: 10 })));
+    t.deepEqual(inOrder(taken), numbers(20));
 
-  const started: number[] = [];
-  await new Promise<void>((resolve) => {
-    const worker = space.worker(all, ([, key]) => {
-      if (started.push(key) === 60) resolve(worker.close());
+    const started: number[] = [];
+    await new Promise<void>((resolve) => {
+      const worker = space.worker(all, ([, key]) => {
+        if (started.push(key) === 60) resolve(worker.close());
+      });
     });
-  });
-  t.true(
-    started.every((key, at) => key - (20 + at) < 30),
-    started.join(' '),
-  );
+    t.true(
+      started.every((key, at) => key - (20 + at) < 30),
+      started.join(' '),
+    );
 
-  await bed.mergeAll();
-  const rest = numbers(300).filter((key) => key >= 20 && !started.includes(key));
-  t.deepEqual(inOrder(await space.readMany(all)), rest);
-});
+    await bed.mergeAll();
+    const rest = numbers(300).filter((key) => key >= 20 && !started.includes(key));
+    t.deepEqual(inOrder(await space.readMany(all)), rest);
+  },
+  {
+    needsOneLayout:
+      'its clock stands still, so its writes are a burst, and a split loses their order',
+  },
+);
 
 both('the results of a job cannot exceed a whole quota [10.10]', async (t, bed) => {
   const { client, space, spread } = bed;

@@ -198,7 +198,9 @@ test('a changed limit also applies to waiting and running jobs [7.14]', async (t
 });
 
 test('order, both limits, fairness and priority apply together [7.8, 7.9, 7.10, 7.11]', async (t) => {
-  const { node, space } = await startHouse(t);
+  const { node, space } = await startHouse(t, {
+    needsOneLayout: 'after a split, keys begin their turns anew',
+  });
   const limits = { concurrency: { total: 2 }, rate: { perKey: '2/m', total: '5/m' } };
   await space.define('job', { key: 1, ordered: true, fair: true, priority: 3, ...limits });
   await space.writeMany([...jobsOf('ann', 3), ...jobsOf('bob', 3)]);
@@ -284,7 +286,9 @@ test('jobs that no worker matches do not keep a limit from the others [7.8]', as
 });
 
 test('a take of several tags mixes a queue with plain tuples by age [3.24, 7.8]', async (t) => {
-  const { client } = await startHouse(t);
+  const { client } = await startHouse(t, {
+    needsOneLayout: 'a take from several partitions can get fewer',
+  });
   await client.admin.createSpace('mixed', { spread: false });
   const space = client.space('mixed');
   await space.define('job', { concurrency: { total: 2 } });
@@ -476,7 +480,7 @@ test('a definition that makes no sense is rejected with the fix [7.14]', async (
 });
 
 test('the definitions of a space have a limit, and plain ones make room [7.14]', async (t) => {
-  const { client } = await startHouse(t);
+  const { client } = await startHouse(t, { needsOneLayout: 'the limit is for one partition' });
   await client.admin.createSpace('many', { spread: false });
   const space = client.space('many');
   const tags = Array.from({ length: 250 }, (_, at) => `tag ${at}`);

@@ -251,7 +251,8 @@ test('waiting jobs keep their order through a restart, ahead of new calls [16.2]
     space.worker(order, ([, id], claim) =>
       claim.complete(async (tx) => tx.write(['served', id, (await tx.take(seats))[1]])),
     );
-  const first = await startHouse(t, {});
+  const needsOneLayout = 'the order is approximate after a split';
+  const first = await startHouse(t, { needsOneLayout });
   await first.space.define('order', { priority: 2 });
   const worker = work(first.space);
   for (const [id, priority] of [0, 5, 0, 9].entries()) {
@@ -263,7 +264,7 @@ test('waiting jobs keep their order through a restart, ahead of new calls [16.2]
   await first.client.close();
   await first.node.close();
 
-  const { node, space } = await startHouse(t, { disk: first.node.disk });
+  const { node, space } = await startHouse(t, { disk: first.node.disk, needsOneLayout });
   work(space);
   const call = space.take(seats);
   await node.advance(1_000);

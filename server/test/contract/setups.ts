@@ -21,6 +21,7 @@ export interface ContractServer extends TestedServer, Pick<RunningNode, 'map' | 
 
 interface ServerOptions {
   readonly needsOneNode?: boolean;
+  readonly needsOneLayout?: boolean;
   /** Gets what a cluster logs as an error. By default, the test fails. */
   readonly onFailure?: (message: string) => void;
 }
@@ -30,11 +31,11 @@ export async function startServer(
   t: ExecutionContext,
   options: NodeOptions,
   hand?: HandClock,
-  { needsOneNode = false, onFailure = failing(t) }: ServerOptions = {},
+  { needsOneNode = false, needsOneLayout = false, onFailure = failing(t) }: ServerOptions = {},
 ): Promise<ContractServer> {
   const isCluster = !needsOneNode && (setup === 'three-nodes' || setup === 'churning');
   const server = await (isCluster ? startThreeNodes(onFailure, options, hand) : startNode(options));
-  if (setup !== 'churning') return server;
+  if (setup !== 'churning' || needsOneLayout) return server;
   if (hand !== undefined) t.teardown(moveIfStuck(hand));
   return { ...server, ...churned(server) };
 }
@@ -75,7 +76,7 @@ function moveIfStuck(hand: HandClock): () => void {
   let [seenMs, stillMs] = [hand.monotonicMs(), 0];
   const timer = setInterval(() => {
     stillMs = hand.monotonicMs() < seenMs + electionMsMax ? stillMs + tickMs : 0;
-    if (stillMs > stuckMs) hand.moveTo(seenMs + tickMs);
+    if (stillMs > stuckMs) hand.moveTo(hand.monotonicMs() + tickMs);
     seenMs = hand.monotonicMs();
   }, tickMs);
   return () => clearInterval(timer);

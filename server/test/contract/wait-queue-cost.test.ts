@@ -128,7 +128,10 @@ async function openShop(
   return space;
 }
 
-const ownNode = { needsOneNode: 'it counts the work of this process' };
+const ownNode = {
+  needsOneNode: 'it counts the work of this process',
+  needsOneLayout: 'a split lets all jobs run again',
+};
 
 function entriesOf({ server }: House): number {
   return server.states().reduce((sum, { appliedIndex }) => sum + appliedIndex, 0);

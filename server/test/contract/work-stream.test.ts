@@ -22,7 +22,9 @@ function completed({ claim }: Assignment, ...tuples: Uint8Array[]): ReportInit {
 }
 
 test('a job keeps its slot until the worker reports its end, also after a delete [14.1, 14.5]', async (t) => {
-  const { node, space } = await startHouse(t);
+  const { node, space } = await startHouse(t, {
+    needsOneLayout: 'a new leader does not know why a claim has ended',
+  });
   await space.writeMany(jobs(4));
   const worker = new BareWorker(t, node.address, { concurrency: 2 });
   const first = await worker.job();
