@@ -102,9 +102,15 @@ export class Indexes implements RowObserver {
   }
 
   #update(row: Row, change: RowChange): void {
-    const { tuples, appliedIndex, limits } = this.#host.state;
-    const own = this.#spaces.get(tuples.rows.space(row));
+    const { tuples, appliedIndex, limits, dropped } = this.#host.state;
+    const space = tuples.rows.space(row);
+    const own = this.#spaces.get(space);
     if (own === undefined) return;
+    // A dropped space has forgotten its tags, so its indexes could not tell which rows are theirs.
+    if (dropped.has(space)) {
+      own.dropAll();
+      return;
+    }
     if (this.#entry !== appliedIndex) this.#upkeepBytes = 0;
     this.#entry = appliedIndex;
     const { bytes } = this.#host.state.tuples.comparisons;

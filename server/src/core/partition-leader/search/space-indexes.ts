@@ -227,6 +227,10 @@ export class SpaceIndexes {
     while (!this.#fit(this.#built, bytesMax)) this.#drop(this.#built.at(-1) as IndexAccount);
   }
 
+  dropAll(): void {
+    for (const account of this.#built) this.#drop(account);
+  }
+
   /** Drops an index. It is rebuilt only after searches have wasted the cost of a build. */
   #drop(account: IndexAccount): void {
     if (account.live !== undefined) this.#shared.builds.delete(account.live);

@@ -262,6 +262,21 @@ test('an index catches up with removals whose rows already have other tuples', (
   t.deepEqual(table.read(all, { order: by('2'), max: 300 }), upTo(300).slice(100));
 });
 
+test('the indexes of a space end with it, although its tuples leave in batches', (t) => {
+  const longKey = (at: number): Value[] => [`${'x'.repeat(300)}${at}`, at];
+  const table = new Table({ indexUpkeepBytesMax: 0, batchTuplesMax: 2_000 }).write(20_000, longKey);
+  const { group } = table;
+  table.read(all, { order: by('1') });
+  t.is(table.indexes, 1);
+  while (group.state.tuples.count > 0) {
+    group.receive(1, { kind: 'drop-space', call: 1, space: testSpace });
+    group.commit();
+    group.pass(10);
+  }
+  table.read(all, { space: otherSpace });
+  t.is(group.leader?.stats().indexBytes, 0);
+});
+
 test('a full node gives up indexes, and does not build them again as soon as it has room [3.42]', (t) => {
   const table = new Table().write(15_000);
   table.sortInWays(4);
