@@ -321,7 +321,8 @@ test('a take without a wait finds the next job of a key right after the last tak
 });
 
 test('a take without a wait also waits for a late receipt of its own client [7.10]', async (t) => {
-  const { node, space, bare } = await startHouse(t);
+  const needsOneLayout = 'each new leader waits for the receipt again';
+  const { node, space, bare } = await startHouse(t, { needsOneLayout });
   await space.define('job', { key: 1, ordered: true });
   await space.writeMany(jobsOf('ann', 2));
   const session = await BareSession.open(bare, 3_600);
