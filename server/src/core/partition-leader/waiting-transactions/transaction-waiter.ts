@@ -13,6 +13,8 @@ import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { ClaimKey, Need, Place } from '../../../schema/gen/log.ts';
 import { templateOf } from '../../partition/jobs/wait-table.ts';
+import { noRow } from '../../partition/store/rows.ts';
+import type { TupleStore } from '../../partition/store/tuple-store.ts';
 import { rowBytes } from '../search/comparison-costs.ts';
 import type { Link, Ranked } from '../search/ranked-list.ts';
 import type { SlicedSearch } from '../search/searches.ts';
@@ -178,6 +180,11 @@ export class TransactionWaiter implements Waiter, WokenWaiter {
       afterEarlier(this.need?.amount?.earlier, tuple, bytes, meter),
       meter,
     );
+  }
+
+  /** Whether the record of one of its earlier increments is gone. */
+  hasLostEarlier(tuples: TupleStore): boolean {
+    return this.need?.amount?.earlier?.some(({ tuple }) => tuples.rowOf(tuple) === noRow) === true;
   }
 
   /** Frees its compiled template. A million jobs can wait, and most are never compared with a tuple. */

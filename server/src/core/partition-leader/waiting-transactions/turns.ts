@@ -3,8 +3,7 @@
 import { type Meter, numberOf } from '@tuplet/proto';
 import { groupBy } from '../../../base/group-by.ts';
 import type { Slot, TupleId } from '../../../base/ids.ts';
-import type { EarlierIncrement } from '../../../schema/gen/log.ts';
-import { noRow, type Row } from '../../partition/store/rows.ts';
+import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { lookupBytes } from '../search/comparison-costs.ts';
 import { compareRanked } from '../search/ranked-list.ts';
@@ -109,9 +108,8 @@ export class Turns implements Service<TransactionWaiter> {
     const { state, locks, reservations, waitQueue } = this.#context;
     const tuple = state.tuples.idOf(row);
     const bytes = state.tuples.bytesOf(row);
-    // The record of an earlier increment is gone, and this one may replace it. Only a rerun can tell.
-    const isGone = (each: EarlierIncrement): boolean => state.tuples.rowOf(each.tuple) === noRow;
-    if (waiter.need?.amount?.earlier?.some(isGone)) {
+    // This record may replace the lost one. Only a rerun can tell.
+    if (waiter.hasLostEarlier(state.tuples)) {
       if (waiter.keepsUntilMs === undefined) this.wake(waiter);
       return 'lacks';
     }

@@ -13,7 +13,7 @@ import type { TransactionWaiter } from './transaction-waiter.ts';
 /** How many searches for the waiters of one space can need several turns at a time. A new leader can need a million. */
 const slicedMax = 4;
 
-/** A waiter looks at this many matching records at a time. Each one that is busy is offered to it later. */
+/** A waiter first looks at this many matching records. It stops searching when as many are kept for earlier waiters. */
 const matchesMax = 16;
 
 interface Sliced {
@@ -81,26 +81,40 @@ export class WaiterSearches {
     } else if (waiter.lane !== undefined) waiter.lane.lacking = waiter.query.min - tuples.length;
   }
 
-  /** Offers the records that fit the waiter to the queue, until it has one. */
-  findRecord(waiter: TransactionWaiter): void {
-    const { state, locks, waitQueue, limits, comparisons } = this.#context;
-    const { space, need, service } = waiter;
-    const template = need?.amount?.earlier?.length ? waiter.query.template : waiter.template;
-    const isLeft = (row: Row): boolean => !locks.isTaken(state.tuples.idOf(row));
-    const query = { space, template, states: untakenStates, max: matchesMax, filter: isLeft };
+  /** Offers the records that fit the waiter to the queue, until it has one. Each busy one is offered to it later. */
+  findRecord(waiter: TransactionWaiter, max: number = matchesMax): void {
+    const { state, locks, limits } = this.#context;
+    const { tuples } = state;
+    const hasEarlier = Boolean(waiter.need?.amount?.earlier?.length);
+    const template = hasEarlier ? waiter.query.template : waiter.template;
+    const mayFit = (row: Row): boolean =>
+      waiter.hasLostEarlier(tuples) || waiter.accepts(tuples.idOf(row), tuples.bytesOf(row));
+    const filter = (row: Row): boolean =>
+      !locks.isTaken(tuples.idOf(row)) && (!hasEarlier || mayFit(row));
+    const query = { space: waiter.space, template, states: untakenStates, max, filter };
     const search = this.#context.searchFor(query);
     const offer = (): void => {
       const rows = search.rows();
-      for (const row of rows) {
-        if (waiter.lane === undefined || service.judge(waiter, row) !== 'fits') continue;
-        waitQueue.offerFound(waiter, row);
-        if (comparisons.isSpent) break;
-      }
-      if (waiter.lane && rows.length === matchesMax && !rows.every(isLeft))
-        waitQueue.recheck(waiter.lane);
+      const wantsMore = this.#offerAll(waiter, rows) && !waiter.hasLostEarlier(tuples);
+      if (wantsMore && rows.length === max) this.findRecord(waiter, 2 * max);
     };
     if (search.begin(limits.searchSliceRows * rowBytes)) offer();
     else this.#continue(waiter, search, offer);
+  }
+
+  /** Returns whether the waiter should look at more records. */
+  #offerAll(waiter: TransactionWaiter, rows: readonly Row[]): boolean {
+    const { waitQueue, comparisons } = this.#context;
+    const fits = (row: Row): boolean => waiter.service.judge(waiter, row) === 'fits';
+    let kept = 0;
+    for (const row of rows) {
+      if (waiter.lane === undefined || kept === matchesMax) return false;
+      if (!fits(row)) continue;
+      waitQueue.offerFound(waiter, row);
+      if (comparisons.isSpent) return false;
+      if (waiter.lane !== undefined && fits(row)) kept += 1;
+    }
+    return waiter.lane !== undefined && kept < matchesMax;
   }
 
   cancel(waiter: TransactionWaiter): void {

@@ -190,6 +190,27 @@ test('the next waiter looks for another record after a long search of the first 
   t.deepEqual(woken(group), [1, 2]);
 });
 
+test('a waiter finds its record behind many that others have reserved [16.1]', (t) => {
+  const ids = Array.from({ length: 40 }, (_, at) => 1 + at);
+  const group = newGroup();
+  put(group, ...ids.map((id) => newTuple('n', id, 3)));
+  for (const id of ids) addJob(group, id, three, takesThree);
+  t.is(woken(group).length, ids.length);
+});
+
+test('a waiter with an earlier increment finds its record behind many that have too little [16.1]', (t) => {
+  const group = newGroup();
+  put(
+    group,
+    ...Array.from({ length: 40 }, (_, key) => newTuple('n', key, 0)),
+    newTuple('n', 40, 3),
+  );
+  const tuple = group.state.tuples.idOf(group.state.tuples.oldest(testSpace));
+  const earlier = [{ tuple, field: 2, delta: 1 }];
+  addJob(group, 1, three, { takes: false, amount: { ...takesThree.amount, earlier } });
+  t.deepEqual(woken(group), [1]);
+});
+
 test('a waiter with a long search leaves no tuple to a later one that blocks [16.4]', (t) => {
   const group = withRecords(1);
   define(group, 'n', { forbidsOvertaking: true });
