@@ -584,6 +584,9 @@ export abstract class Group<Command, Outcome = unknown> {
       const { round = 0, active, wasActive } = replica.tracker.find(id) ?? {};
       return round > 0 && (active || wasActive);
     });
+    // A voter that lags may need a snapshot, which a damaged replica cannot send.
+    const matchOf = (id: number): number => replica.tracker.find(id)?.match ?? 0;
+    answering.sort((one, other) => matchOf(other) - matchOf(one));
     const isBetter = (id: number): boolean =>
       this.isTainted &&
       (this.#damagedThere.get(id) !== 'state' ||

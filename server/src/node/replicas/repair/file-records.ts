@@ -100,7 +100,8 @@ export function copyOf(state: PartitionState, files: FileStore, { space, id }: C
   };
   if (space === 0) {
     const row = state.tuples.rowOf(id as TupleId);
-    if (row === noRow) return absent;
+    // A tainted replica gets new tuples only from a snapshot, and the asking replica cannot write one without them.
+    if (row === noRow) return state.isTainted && !state.isStopped ? damaged : absent;
     const address = state.tuples.addressOf(row);
     const version = tupleVersion(state, row);
     return address ? spilled(address, version) : found(state.tuples.kept(row).bytes, version);

@@ -160,7 +160,7 @@ test('a running node replaces each damaged file of its log and snapshots by itse
 });
 
 /** Three nodes with 60 jobs in files. */
-async function three(seed = 1) {
+async function three(seed = 1, jobs = 60) {
   const cluster = await HostCluster.start({
     seed,
     partitions: 1,
@@ -169,7 +169,7 @@ async function three(seed = 1) {
     spilling: { ...spilling, largeBytesMin: 1_024 },
   });
   const leader = await cluster.leaderOf(p1);
-  const ids = await write(cluster, cluster.router(leader), 60);
+  const ids = await write(cluster, cluster.router(leader), jobs);
   await cluster.run(3_000);
   const followers = cluster.others(leader) as [ClusterNode, ClusterNode];
   return { cluster, leader, followers, ids };
@@ -263,6 +263,60 @@ test('a tainted replica with the longest log is elected, although the members ha
   t.is(await cluster.leaderOf(p1), behind);
   await cluster.boot(down);
   await checkWhole(t, cluster, numbers(2, 60));
+});
+
+/** Writes the jobs with these numbers. */
+async function writeMore(
+  cluster: HostCluster,
+  node: ClusterNode,
+  jobs: readonly number[],
+): Promise<TupleId[]> {
+  const router = cluster.router(node);
+  const ids: TupleId[] = [];
+  for (const number of jobs) {
+    const answer = await cluster.answer(router, router.write(p1, job(number)));
+    if (answer.kind === 'result' && answer.result.kind === 'written')
+      ids.push(...answer.result.tuples.map(({ id }) => id));
+  }
+  await cluster.run(3_000);
+  return ids;
+}
+
+test('a tainted leader hands over to a voter that needs no snapshot [4.31]', async (t) => {
+  for (const at of [0, 1]) {
+    const { cluster, leader, followers, ids } = await three(1, 5);
+    const [behind, sound] = [followers[at], followers[1 - at]] as [ClusterNode, ClusterNode];
+    behind.crash(true);
+    const later = await writeMore(cluster, leader, numbers(100, 160));
+    await removeAnywhere(cluster, later.slice(0, 1));
+    await cluster.run(1_000);
+    sound.crash(true);
+    cluster.router(leader).mutate(p1, deletion(ids[1] as TupleId));
+    await cluster.run(100);
+    leader.crash(true);
+    damageJob(leader.disk, 100);
+    await cluster.boot(leader, behind);
+    await cluster.until(() => cluster.host(leader).replicaOf(p1)?.leads === true, 'it is elected');
+    await cluster.boot(sound);
+    t.is(await cluster.leaderOf(p1), sound);
+  }
+});
+
+test('a leader does not wait for the copies of followers that wait for its snapshot [4.31]', async (t) => {
+  const { cluster, leader, followers, ids } = await three(1, 62);
+  await cluster.run(3_000);
+  await removeAnywhere(cluster, ids.slice(0, 2));
+  await writeMore(cluster, leader, [100, 101]);
+  await cluster.run(3_000);
+  for (const [at, node] of followers.entries()) {
+    node.crash(true);
+    damageJob(node.disk, at);
+  }
+  damageJob(leader.disk, 100);
+  await cluster.boot(...followers);
+  await cluster.run(tourMs);
+  await checkWhole(t, cluster, [...numbers(2, 62), 101]);
+  t.is(cluster.host(leader).stateOfPartition(p1).lostTuples, 1);
 });
 
 test('a tuple that is damaged on all replicas is lost, but not while one of them is down [4.31]', async (t) => {
