@@ -1,5 +1,6 @@
 /** Searches the tuples for the first waiter of a lane, which is new or may have missed a match. */
 import { Fifo } from '@tuplet/proto';
+import { merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { type Row, untakenStates } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -13,8 +14,10 @@ import type { TransactionWaiter } from './transaction-waiter.ts';
 /** How many searches for the waiters of one space can need several turns at a time. A new leader can need a million. */
 const slicedMax = 4;
 
-/** A waiter first looks at this many matching records. It stops searching when as many are kept for earlier waiters. */
-const matchesMax = 16;
+/** A waiter first looks at this many matching records. */
+const matchesMin = 16;
+/** It stops when it has spent this share of the comparisons on records that earlier waiters keep from it. */
+const keptShareMax = 1 / 4;
 
 interface Sliced {
   count: number;
@@ -82,21 +85,26 @@ export class WaiterSearches {
   }
 
   /** Offers the records that fit the waiter to the queue, until it has one. Each busy one is offered to it later. */
-  findRecord(waiter: TransactionWaiter, max: number = matchesMax): void {
-    const { state, locks, limits } = this.#context;
+  findRecord(waiter: TransactionWaiter, max: number = matchesMin): void {
+    const { state, limits } = this.#context;
     const { tuples } = state;
-    const hasEarlier = Boolean(waiter.need?.amount?.earlier?.length);
-    const template = hasEarlier ? waiter.query.template : waiter.template;
+    const earlier = waiter.need?.amount?.earlier ?? [];
+    // Its earlier increments can make a record fit, so the search needs the template without the amount.
     const mayFit = (row: Row): boolean =>
-      waiter.hasLostEarlier(tuples) || waiter.accepts(tuples.idOf(row), tuples.bytesOf(row));
-    const filter = (row: Row): boolean =>
-      !locks.isTaken(tuples.idOf(row)) && (!hasEarlier || mayFit(row));
-    const query = { space: waiter.space, template, states: untakenStates, max, filter };
-    const search = this.#context.searchFor(query);
+      waiter.hasLostEarlier(tuples) ||
+      earlier.some(({ tuple }) => tuple === tuples.idOf(row)) ||
+      tuples.matches(row, waiter.template);
+    const wanted =
+      earlier.length > 0
+        ? { template: waiter.query.template, filter: mayFit }
+        : { template: waiter.template };
+    const search = this.#context.searchFor(
+      merge(wanted, { space: waiter.space, states: untakenStates, max }),
+    );
     const offer = (): void => {
       const rows = search.rows();
       const wantsMore = this.#offerAll(waiter, rows) && !waiter.hasLostEarlier(tuples);
-      if (wantsMore && rows.length === max) this.findRecord(waiter, 2 * max);
+      if (wantsMore && rows.length >= max) this.findRecord(waiter, 2 * max);
     };
     if (search.begin(limits.searchSliceRows * rowBytes)) offer();
     else this.#continue(waiter, search, offer);
@@ -104,17 +112,19 @@ export class WaiterSearches {
 
   /** Returns whether the waiter should look at more records. */
   #offerAll(waiter: TransactionWaiter, rows: readonly Row[]): boolean {
-    const { waitQueue, comparisons } = this.#context;
+    const { waitQueue, comparisons, limits, state } = this.#context;
     const fits = (row: Row): boolean => waiter.service.judge(waiter, row) === 'fits';
-    let kept = 0;
+    let keptBytes = 0;
     for (const row of rows) {
-      if (waiter.lane === undefined || kept === matchesMax) return false;
-      if (!fits(row)) continue;
-      waitQueue.offerFound(waiter, row);
-      if (comparisons.isSpent) return false;
-      if (waiter.lane !== undefined && fits(row)) kept += 1;
+      const begin = comparisons.bytes;
+      // The next waiters would otherwise each search past all reserved records.
+      if (waiter.lane === undefined) waitQueue.offer(state.tuples.idOf(row));
+      else if (fits(row)) waitQueue.offerFound(waiter, row);
+      else continue;
+      if (waiter.lane !== undefined && fits(row)) keptBytes += comparisons.bytes - begin;
+      if (comparisons.isSpent || keptBytes > keptShareMax * limits.comparedBytesMax) return false;
     }
-    return waiter.lane !== undefined && kept < matchesMax;
+    return waiter.lane !== undefined;
   }
 
   cancel(waiter: TransactionWaiter): void {

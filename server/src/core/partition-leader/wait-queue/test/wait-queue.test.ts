@@ -211,6 +211,35 @@ test('a waiter with an earlier increment finds its record behind many that have 
   t.deepEqual(woken(group), [1]);
 });
 
+test('a waiter finds its record behind many that an earlier one blocks [16.4]', (t) => {
+  const group = newGroup();
+  define(group, 'n', { forbidsOvertaking: true });
+  put(group, ...Array.from({ length: 100 }, (_, key) => newTuple('n', key, 3)));
+  addJob(group, 1, template('n', range(0, 98), range(5)), {
+    takes: false,
+    amount: { field: 2, delta: -5 },
+  });
+  addJob(group, 2, three, takesThree);
+  t.deepEqual(woken(group), [2]);
+});
+
+test('a waiter gets a record whose reservation ends during its long search [16.1]', (t) => {
+  const group = newGroup(1, {
+    comparedBytesMax: 2_500,
+    searchSliceRows: 2,
+    tupleIndexRowsMin: 1_000,
+  });
+  put(group, newTuple('n', 1, 3), ...Array.from({ length: 200 }, () => newTuple('n', 99, 0)));
+  addJob(group, 1, three, { count: 1 });
+  rests(group);
+  const first = group.state.waits.values().next().value;
+  addJob(group, 2, three, takesThree);
+  for (let turns = 0; turns < 3; turns += 1) group.commit();
+  t.true(group.leader?.hasSlices);
+  if (first !== undefined) group.state.waits.delete(first.job);
+  t.deepEqual(woken(group), [1, 2]);
+});
+
 test('a waiter with a long search leaves no tuple to a later one that blocks [16.4]', (t) => {
   const group = withRecords(1);
   define(group, 'n', { forbidsOvertaking: true });
