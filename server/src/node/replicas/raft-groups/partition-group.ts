@@ -142,6 +142,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   #leasesLeftMs: ReadonlyMap<SessionId, number> | undefined;
   /** Changes with each `drain`, so that slow reads and other calls take turns. */
   #prefersSlowReads = false;
+  /** Whether this replica continues with a tainted state, and the log does not say so yet. */
+  #hasAcceptedTaint = false;
   #nowMs = 0;
 
   constructor(options: {
@@ -212,7 +214,9 @@ export class PartitionGroup extends Group<Command, Outcome> {
   }
 
   protected override acceptTaint(): void {
-    if (!this.#state.isStopped) this.#state.isTainted = false;
+    if (this.#state.isStopped) return;
+    this.#state.isTainted = false;
+    this.#hasAcceptedTaint = !this.replica.isAlone;
   }
 
   /**
@@ -263,7 +267,11 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   protected override get leadCommand(): LeadCommand {
     const tuples = this.lost.slice(0, this.#state.limits.batchTuplesMax);
-    return tuples.length === 0 ? { kind: 'lead' } : { kind: 'lead', lost: { tuples } };
+    return {
+      kind: 'lead',
+      ...(tuples.length > 0 && { lost: { tuples } }),
+      ...(this.#hasAcceptedTaint && { taintedReplica: this.replica.id }),
+    };
   }
 
   /** The leader's state, which is not replicated. Undefined if this replica serves no calls. */
@@ -577,10 +585,17 @@ export class PartitionGroup extends Group<Command, Outcome> {
     this.#state.tuples.comparisons.beginWork(this.#state.limits.comparedBytesMax);
     const outcome = applyOrStop(this.#state, index, entry, this.#hooks);
     if (outcome === undefined) return;
+    if (entry.command.kind === 'lead') this.#followTaint(entry.command);
     this.proposed?.applied(index);
     if (!this.isDamaged) this.#lead((leader) => leader.applied(index, entry, outcome));
     const { kind } = entry.command;
     if (kind === 'split' || kind === 'close' || kind === 'merge') this.#changeApplied();
+  }
+
+  /** If a leader continues with a tainted state, all replicas need that state, even intact ones such as learners. */
+  #followTaint({ taintedReplica }: LeadCommand): void {
+    if (taintedReplica === this.replica.id) this.#hasAcceptedTaint = false;
+    else if (taintedReplica !== undefined) this.#state.isTainted = true;
   }
 
   /** Routers resend their calls to a leader with a new term, and so learn of the new layout. */

@@ -7,15 +7,16 @@ import type { PartitionState, Skip } from '../../../core/partition/partition-sta
 import { type Entry, EntryKind } from '../../../core/raft/message.ts';
 import { type Command, fieldsOfCommand, readEntry } from '../../../schema/gen/log.ts';
 
-const rareKinds = ['define', 'split', 'skip', 'merge'] as const;
+const rareKinds = ['define', 'split', 'skip', 'merge', 'lead'] as const;
 const rareTags = rareKinds.map((kind) => lengthTag(fieldsOfCommand[kind]));
 /** Only numbers stand before the command of an entry. */
 const commandTagMin = lengthTag(Math.min(...Object.values(fieldsOfCommand)));
 
-/** Whether an entry needs several turns or changes the limit for events, so that only the running host can apply it. */
+/** Whether an entry needs several turns, changes the limit for events or taints other replicas, so that only the running host can apply it. */
 export function needsHost(state: PartitionState, entry: Entry): boolean {
   const command = rareCommand(entry);
   if (command === undefined) return false;
+  if (command.kind === 'lead' && command.taintedReplica !== undefined) return true;
   return command.kind === 'split' || command.kind === 'merge' || !state.prepareFor(command);
 }
 

@@ -265,6 +265,22 @@ test('a tainted replica with the longest log is elected, although the members ha
   await checkWhole(t, cluster, numbers(2, 60));
 });
 
+test('intact learners get the state of a tainted voter that continues [4.31]', async (t) => {
+  const { cluster, leader, followers, ids } = await three(1, 62);
+  const make = (kind: StepKind) =>
+    cluster.change(p1, ...followers.map(({ id }) => ({ kind, replica: id })));
+  await removeAnywhere(cluster, ids.slice(0, 1));
+  await make(StepKind.learner);
+  await cluster.run(1_000);
+  leader.crash(true);
+  damageJob(leader.disk, 0);
+  await cluster.boot(leader);
+  await cluster.leaderOf(p1);
+  await cluster.run(5_000);
+  await make(StepKind.voter);
+  await checkWhole(t, cluster, numbers(1, 62));
+});
+
 /** Writes the jobs with these numbers. */
 async function writeMore(
   cluster: HostCluster,
