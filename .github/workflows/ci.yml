@@ -34,7 +34,7 @@ jobs:
     timeout-minutes: 70
     # .ci/run installs Debian packages as root, and its tests create network namespaces.
     container:
-      image: node:20-bookworm
+      image: python:3.15-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v6
@@ -42,7 +42,8 @@ jobs:
           persist-credentials: false
       # The checkout belongs to the runner's user, so git rejects it for root.
       - run: git config --system --add safe.directory '*'
-      # .ci/run uses micromamba to install Node.js 24, actionlint and grpcurl.
+      - uses: ./.github/actions/languages
+      # .ci/run uses micromamba to install actionlint and grpcurl.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

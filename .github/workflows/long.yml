@@ -12,17 +12,18 @@ jobs:
   long:
     runs-on: ubuntu-24.04
     timeout-minutes: 360
-    # Debian's own Rust is too old for the example. The tests mount file systems.
+    # The tests mount file systems.
     container:
-      image: rust:1-bookworm
+      image: python:3.15-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v6
+      - uses: ./.github/actions/languages
+      - uses: actions-rust-lang/setup-rust-toolchain@v1
         with:
-          node-version: 24
+          toolchain: "1.100"
       - run: .ci/install
       - run: npm run suite long
 
@@ -36,6 +37,6 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci
       - run: npm run torture -- --soak 120 --seed "$GITHUB_RUN_NUMBER"

@@ -17,7 +17,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
           package-manager-cache: false
       - run: node client/packages/version.mjs --check "$GITHUB_REF_NAME"
       - name: A released version never changes
@@ -91,7 +91,7 @@ jobs:
           name: packages
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
           registry-url: https://registry.npmjs.org
       - run: npm publish --provenance --tag "$DIST_TAG" "./${{ matrix.package }}.tgz"
         env:
@@ -119,7 +119,7 @@ jobs:
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: 17
+          java-version: 25
           server-id: central
           server-username: MAVEN_CENTRAL_USERNAME
           server-password: MAVEN_CENTRAL_PASSWORD

@@ -39,7 +39,7 @@ function textOf(noise: Buffer): Buffer {
   const hex = (bytes: number): string => draw(bytes).toString('hex');
   const phrase = (length: number): string =>
     Array.from({ length }, () => words[below(words.length)]).join(' ');
-  for (let at = 0; at < text.length; ) {
+  for (let at = 0; at < text.length;) {
     const line = {
       id: [4, 2, 2, 2, 6].map(hex).join('-'),
       createdAt: new Date(1_760_000_000_000 + below(2 ** 31)).toISOString(),

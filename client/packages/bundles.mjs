@@ -107,7 +107,7 @@ async function bundle(options) {
   const { outputFiles, metafile } = await build({
     absWorkingDir: root,
     platform: 'node',
-    target: 'node20',
+    target: 'node26',
     format: 'cjs',
     bundle: true,
     write: false,

@@ -17,7 +17,7 @@ const archives = readdirSync(built).filter((name) => name.endsWith('.tgz'));
 const temporary = mkdtempSync(join(tmpdir(), 'tuplet-'));
 /** The projects below share the packages in this folder. */
 const base = join(temporary, 'shared');
-const tools = ['typescript@5.9.3', '@types/node@20', 'jest@29', 'vitest@3', 'ava@7'];
+const tools = ['typescript@7.1.2', '@types/node@26', 'jest@30', 'vitest@5', 'ava@8'];
 /** The oldest version that the README of the SDK promises. */
 const oldestTypeScript = 'oldest-typescript@npm:typescript@5.4.5';
 const tsc = '../node_modules/typescript/bin/tsc';

@@ -108,7 +108,7 @@ export const quickSetups = {
     'package.json': '{ "private": true }',
     'main.mts': read('projects/schemas.mts'),
     run: [
-      install('zod', 'valibot', 'arktype', 'typescript@5.9.3', '@types/node@20'),
+      install('zod', 'valibot', 'arktype', 'typescript@7.1.2', '@types/node@26'),
       'npx tsc --strict --skipLibCheck --module nodenext --target es2022 main.mts',
       twice('node main.mjs'),
     ],

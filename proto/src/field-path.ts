@@ -101,7 +101,7 @@ function enterAll(keys: FieldPath['keys'], bytes: Uint8Array, meter: Meter): boo
 /** Moves `located` from a record to the value of one of its keys. */
 function enter(key: Uint8Array, bytes: Uint8Array, meter: Meter): boolean {
   if (bytes[located.start] !== StoredTag.RECORD) return false;
-  for (let at = contentStart(bytes, located.start); at < located.end; ) {
+  for (let at = contentStart(bytes, located.start); at < located.end;) {
     meter.add(entryBytes);
     const entry = contentStart(bytes, at);
     at = entry + lengthAt(bytes, at + 1);

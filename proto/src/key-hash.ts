@@ -57,7 +57,7 @@ export class KeyHasher {
       writeKey(keys, key, 0, key.length);
       this.#addField();
     } else
-      for (let at = contentStart(key, 0); at < key.length && this.#count < this.#key.length; ) {
+      for (let at = contentStart(key, 0); at < key.length && this.#count < this.#key.length;) {
         const start = contentStart(key, at);
         at = start + lengthAt(key, at + 1);
         writeKey(keys, key, start, at);

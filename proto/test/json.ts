@@ -18,12 +18,7 @@ import { kindOf } from './kind-of.ts';
  * JSON has no number for is "NaN", "Infinity", "-Infinity" or "-0".
  */
 export type Json =
-  | null
-  | boolean
-  | number
-  | string
-  | readonly Json[]
-  | { readonly [key: string]: Json };
+  null | boolean | number | string | readonly Json[] | { readonly [key: string]: Json };
 
 type JsonObject = { readonly [key: string]: Json };
 

@@ -5,7 +5,7 @@
 #     docker exec tuplet tuplet write hello
 #
 # The container needs no writable file system except /data.
-ARG NODE_IMAGE=node:24-bookworm-slim
+ARG NODE_IMAGE=node:26-bookworm-slim
 
 FROM ${NODE_IMAGE} AS build
 # To show it in `tuplet --version`, add: --build-arg COMMIT=$(git rev-parse HEAD)

@@ -95,7 +95,7 @@ export class Inode {
       let kept = 0;
       let sectors = 0;
       const end = offset + bytes.length;
-      for (let at = offset; at < end; ) {
+      for (let at = offset; at < end;) {
         const next = Math.min(end, (Math.floor(at / sectorBytes) + 1) * sectorBytes);
         sectors++;
         if (keep()) {

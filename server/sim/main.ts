@@ -240,7 +240,7 @@ async function main(): Promise<number> {
   if (options.hunt) return await hunt(chosen);
   if (options.worker) {
     await runSeeds(chosen, (report) => process.send?.(report));
-    process.disconnect();
+    process.disconnect?.();
     return 0;
   }
   const totals = totalsOf(options);

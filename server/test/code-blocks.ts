@@ -120,8 +120,8 @@ async function runTypeScript({ code, tags }: CodeBlock, server: string): Promise
 /** The strict settings of a careful user, without those that only this repository needs. */
 const settings: object = {
   compilerOptions: {
-    target: 'ES2023',
-    lib: ['ES2023', 'ESNext.Disposable'],
+    target: 'ES2025',
+    lib: ['ES2025', 'ESNext.Disposable'],
     types: ['node'],
     module: 'NodeNext',
     strict: true,

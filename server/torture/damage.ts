@@ -183,7 +183,7 @@ export async function runDamages(
     await client.admin.createSpace('jobs', { keepDone: '1d' });
     const load = new Load(client.space('jobs'));
     while (load.written < 2 * backlog && load.problems.length === 0) await sleep(100);
-    for (let done = 0; done < count && load.problems.length === 0; ) {
+    for (let done = 0; done < count && load.problems.length === 0;) {
       const damages = await strike(cluster, random);
       const beganMs = performance.now();
       damagedMs = beganMs;

@@ -120,7 +120,7 @@ function start(
     return ship(client);
   };
   const handle = async (client: Client): Promise<void> => {
-    for (let hasMore = true; hasMore && isOpen; ) hasMore = await run(client);
+    for (let hasMore = true; hasMore && isOpen;) hasMore = await run(client);
   };
   let running: Promise<unknown> = Promise.all(clients.map(handle));
   running.catch(() => {

@@ -164,12 +164,7 @@ function groupBy<Row>(
   rows: readonly Row[],
   key: (row: Row) => string,
 ): (key: string) => readonly Row[] {
-  const groups = new Map<string, Row[]>();
-  for (const row of rows) {
-    const group = groups.get(key(row));
-    if (group === undefined) groups.set(key(row), [row]);
-    else group.push(row);
-  }
+  const groups = Map.groupBy(rows, key);
   return (wanted) => groups.get(wanted) ?? [];
 }
 

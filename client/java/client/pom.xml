@@ -13,7 +13,7 @@
 
   <properties>
     <module.name>dev.tuplet</module.name>
-    <grpc.version>1.85.1</grpc.version>
+    <grpc.version>1.86.0</grpc.version>
     <!-- Generated code fails with a runtime that is older than protoc, and programs choose the runtime. -->
     <protobuf.version>3.25.9</protobuf.version>
     <contract>${project.basedir}/../../../proto</contract>
@@ -33,12 +33,12 @@
     <dependency>
       <groupId>com.google.code.gson</groupId>
       <artifactId>gson</artifactId>
-      <version>2.13.2</version>
+      <version>2.15.0</version>
     </dependency>
     <dependency>
       <groupId>org.clojure</groupId>
       <artifactId>clojure</artifactId>
-      <version>1.12.7</version>
+      <version>1.12.8</version>
       <scope>provided</scope>
     </dependency>
   </dependencies>
@@ -68,9 +68,9 @@
       <plugin>
         <groupId>io.github.ascopes</groupId>
         <artifactId>protobuf-maven-plugin</artifactId>
-        <version>3.10.3</version>
+        <version>5.1.14</version>
         <configuration>
-          <protocVersion>${protobuf.version}</protocVersion>
+          <protoc>${protobuf.version}</protoc>
           <sourceDirectories>
             <sourceDirectory>${contract}</sourceDirectory>
           </sourceDirectories>

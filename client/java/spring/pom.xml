@@ -13,7 +13,7 @@
 
   <properties>
     <module.name>dev.tuplet.spring</module.name>
-    <boot.version>4.2.0</boot.version>
+    <boot.version>4.2.1</boot.version>
   </properties>
 
   <dependencies>

@@ -146,7 +146,7 @@ async function copyRows(
   await connection.query(
     `declare given cursor for select ${columns.map(selected)} from ${table.sql}`,
   );
-  for (let count = 0; ; ) {
+  for (let count = 0; ;) {
     const { rows: batch } = await connection.query(`fetch ${batchRows} from given`);
     if (batch.length === 0) return count;
     const tuples = batch.map((row) => tupleOf(columns, row));

@@ -95,7 +95,7 @@ class Pump {
         if (!(await tx.readIfExists([...this.#head, t.any]))) tx.write([...this.#head, []]);
       });
     });
-    for (let isOpen = true; isOpen; ) isOpen = (await retry(() => this.#claimAndMove())) ?? false;
+    for (let isOpen = true; isOpen;) isOpen = (await retry(() => this.#claimAndMove())) ?? false;
   }
 
   /** Rows are deleted by id. A repeated id would lose a row, and a null or rounded one would write a row twice. */

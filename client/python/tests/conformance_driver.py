@@ -7,7 +7,7 @@ import re
 import sys
 import time
 from contextlib import ExitStack, suppress
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
 
@@ -36,7 +36,7 @@ class Command(dict):
                 name = re.sub("([A-Z])", r"_\1", key.removesuffix("Ms")).lower()
                 options[name] = value / 1000 if key.endswith("Ms") else value
         if self.until is not None:
-            options["until"] = datetime.fromtimestamp(self.until / 1000, timezone.utc)
+            options["until"] = datetime.fromtimestamp(self.until / 1000, UTC)
         return options
 
     @property

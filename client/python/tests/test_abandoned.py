@@ -1,7 +1,6 @@
 """How a discarded run and the handler of a waiting job end (decision 0034)."""
 
 import asyncio
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -85,7 +84,6 @@ async def test_a_waiting_job_frees_its_limiter_without_a_warning(space, logged):
     assert (await _run_job(space, handle), logged()) == ([], "")
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="TaskGroup needs Python 3.11")
 async def test_other_tasks_of_a_waiting_job_get_no_ordinary_error(space, logged):
     async def beat(claim):
         while not claim.steps:

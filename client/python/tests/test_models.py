@@ -6,7 +6,7 @@ import pickle
 import subprocess
 import sys
 from dataclasses import dataclass, field
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from functools import cached_property
 from typing import Annotated, Any, Literal
@@ -31,7 +31,7 @@ import tuplet
 import tuplet.sync
 from tuplet import TupletError, where
 
-NOW = datetime(2027, 1, 5, tzinfo=timezone.utc)
+NOW = datetime(2027, 1, 5, tzinfo=UTC)
 
 
 class State(enum.Enum):
@@ -110,7 +110,7 @@ async def test_a_model_comes_back_as_it_was(space):
         day: date
         at: AwareDatetime
         stops: tuple[Stop, ...]
-        next: "Order | None" = None
+        next: Order | None = None
         code: int | str = Field(default="A", exclude=True)
 
     key, stop = uuid4(), Stop(cityName="Ulm", at=NOW)
@@ -392,7 +392,10 @@ async def test_unknown_and_missing_keys_stay_with_their_element(space, arrange, 
     await space.put(("cart", 1, list(lines.values())))
     cart = await space.get(Cart, 1)
     assert cart.lines[0].double == 2
-    for write in (lambda: space.put(cart), lambda: space.update(where(Cart, id=1), lines=cart.lines)):
+    for write in (
+        lambda: space.put(cart),
+        lambda: space.update(where(Cart, id=1), lines=cart.lines),
+    ):
         await write()
         assert await space.get("cart", 1) == ("cart", 1, [lines[name] for name in names])
 

@@ -8,7 +8,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import pytest
 
@@ -18,7 +18,7 @@ import tuplet.sync
 def test_calls_work_without_asyncio(server, create_space):
     with tuplet.sync.connect(server) as client:
         space = client.space(create_space())
-        now = datetime.now(timezone.utc)
+        now = datetime.now(UTC)
         space.write(("sync", now))
         assert space.take_if_exists(("sync", datetime)) == ("sync", now)
 

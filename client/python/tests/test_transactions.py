@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-import sys
 import threading
 from contextlib import suppress
 
@@ -97,8 +96,6 @@ async def _gathers(tx):
 
 
 async def _groups(tx):
-    if sys.version_info < (3, 11):
-        pytest.skip("TaskGroup needs Python 3.11")
     async with asyncio.TaskGroup() as group:
         group.create_task(tx.take(("seat",)))
 

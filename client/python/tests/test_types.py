@@ -14,7 +14,7 @@ PROGRAM = "tests/typed_program.py"
 @pytest.mark.parametrize("checker", ["mypy", "pyright"])
 def test_a_checker_finds_the_mistakes_of_a_program_and_no_others(checker, tmp_path):
     options = {
-        "mypy": ["--strict", f"--cache-dir={tmp_path}", "--python-version=3.10"],
+        "mypy": ["--strict", f"--cache-dir={tmp_path}"],
         "pyright": [f"--pythonpath={sys.executable}", "--pythonversion=3.10"],
     }
     command = [sys.executable, "-m", checker, *options[checker], "tuplet", PROGRAM]

@@ -85,7 +85,6 @@ async def test_a_worker_continues_whatever_its_handler_raises(space):
     assert await space.count(("raises", ...), states=["dead"]) == 4
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="TaskGroup needs Python 3.11")
 async def test_a_failure_keeps_its_meaning_in_a_group(space):
     async def pay(claim):
         async with asyncio.TaskGroup() as group:

@@ -3,10 +3,9 @@
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, assert_type
 
 from pydantic import BaseModel
-from typing_extensions import assert_type
 
 import tuplet
 import tuplet.sync

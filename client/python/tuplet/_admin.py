@@ -1,7 +1,5 @@
 """Creates and drops spaces, and encodes their settings."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

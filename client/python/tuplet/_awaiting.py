@@ -1,7 +1,5 @@
 """Finds calls without `await`, which do nothing, so that their job or step does not count as done."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import AsyncIterator, Callable, Iterable
@@ -16,8 +14,6 @@ C = TypeVar("C", bound=type)
 
 # The calls of the current handler or step that have not begun.
 _unawaited: ContextVar[set[Any] | None] = ContextVar("unawaited", default=None)
-# From Python 3.12 on, this lets mocks see that a wrapper is async.
-_mark_async = getattr(inspect, "markcoroutinefunction", lambda function: function)
 
 
 def must_await(cls: C) -> C:
@@ -25,7 +21,8 @@ def must_await(cls: C) -> C:
     for name, method in vars(cls).copy().items():
         # A heartbeat in another task or thread can call `extend` just as its handler returns.
         if inspect.iscoroutinefunction(method) and not name.startswith("_") and name != "extend":
-            setattr(cls, name, _mark_async(_noted(method)))
+            # The mark lets mocks see that the wrapper is async.
+            setattr(cls, name, inspect.markcoroutinefunction(_noted(method)))
     return cls
 
 

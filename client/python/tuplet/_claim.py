@@ -1,7 +1,5 @@
 """What a program can do with a claimed tuple: run steps, wait, and end it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import (
     AsyncIterator,
@@ -15,9 +13,7 @@ from collections.abc import (
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import datetime
 from functools import cached_property, partial
-from typing import Any, Generic, NamedTuple, TypeAlias, TypedDict, overload
-
-from typing_extensions import TypeVar, Unpack
+from typing import Any, Generic, NamedTuple, TypeAlias, TypedDict, TypeVar, Unpack, overload
 
 from . import _traces
 from ._awaiting import check_awaited, check_begun, must_await

@@ -1,7 +1,5 @@
 """The client: its spaces and workers, and how it closes, exits and survives a fork."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import itertools
@@ -14,9 +12,7 @@ from collections.abc import Generator
 from concurrent.futures import wait as wait_for_futures
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
-
-from typing_extensions import Unpack
+from typing import Any, Unpack
 
 from ._admin import Admin
 from ._connection import Connection, ConnectOptions

@@ -1,7 +1,5 @@
 """Connects to servers, and sends calls until they are answered."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import math
@@ -236,7 +234,7 @@ class Connection:
             await asyncio.sleep(pause)
 
     def _start(self, method: Any, request: Any, limit: float | None, can_block: bool) -> Any:
-        """Returns the future of a call. That needs a thread, which Python 3.12 refuses as it exits."""
+        """Returns the future of a call. That needs a thread, which Python refuses as it exits."""
         if self._has_threads or not can_block:
             try:
                 return method.future(request, limit, metadata=self._metadata())

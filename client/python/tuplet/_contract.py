@@ -1,7 +1,5 @@
 """The messages and errors of the gRPC API, which `npm run generate` writes to JSON files."""
 
-from __future__ import annotations
-
 import base64
 import functools
 import json

@@ -1,7 +1,5 @@
 """The exceptions that end a handler."""
 
-from __future__ import annotations
-
 import builtins
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Keeps a data folder open: a child process runs its node, or stands by (decision 0026)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

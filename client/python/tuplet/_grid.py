@@ -1,14 +1,10 @@
 """The methods of a space that define tags, use their keys, and query many tuples."""
 
-from __future__ import annotations
-
 import math
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Generic
-
-from typing_extensions import NamedTuple
+from typing import Any, Generic, NamedTuple
 
 from ._awaiting import must_await
 from ._contract import TupletError, log, names, number

@@ -1,10 +1,8 @@
 """Retries jobs, searches finished ones, and manages the schedules that write new ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any, Generic
 
 from ._awaiting import must_await
@@ -25,7 +23,7 @@ from ._values import (
     value_of,
 )
 
-UTC = timezone.utc
+UTC = UTC
 # One call can change millions of jobs.
 _CHANGE_SECONDS = 300
 

@@ -1,7 +1,5 @@
 """Finds the kinds of named fields in the annotations of their class."""
 
-from __future__ import annotations
-
 import dataclasses
 import sys
 import types

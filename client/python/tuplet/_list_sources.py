@@ -1,7 +1,5 @@
 """Finds out from which stored element a validator has made each element of a list."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, reduce
@@ -30,9 +28,7 @@ LOST_KEY = "\0lost"
 """Marks an element that could not be matched to a stored one with unknown keys. Writing it fails."""
 
 
-def sources_of(
-    stored: list[Any], output: list[Any], probe: ListProbe, path: Path
-) -> Sequence[Any]:
+def sources_of(stored: list[Any], output: list[Any], probe: ListProbe, path: Path) -> Sequence[Any]:
     """The source of each element of the output.
 
     A validator can strip, add and change keys, and also sort or filter the list.
@@ -52,7 +48,9 @@ def sources_of(
     def is_position(name: str) -> bool:
         if renumbered is not None:
             return name in renumbered
-        return probe.may_be_position(name, [each.get(name) for each in outputs.values()], stored, path)
+        return probe.may_be_position(
+            name, [each.get(name) for each in outputs.values()], stored, path
+        )
 
     def identifies(name: str) -> bool:
         return not (has_unknown and is_position(name))
@@ -60,7 +58,9 @@ def sources_of(
     sources = _paired_by_values(dict(inputs), dict(outputs), identifies)
 
     def equal_leaves(pairs: dict[int, int]) -> int:
-        return sum(len(outputs[at].items() & inputs[source].items()) for at, source in pairs.items())
+        return sum(
+            len(outputs[at].items() & inputs[source].items()) for at, source in pairs.items()
+        )
 
     # A value that the validator returns for one element is left alone in all others. So if it has
     # kept the order, no pairing has more equal values than that by position.
@@ -97,7 +97,9 @@ def _differ(one: dict[str, Any], other: dict[str, Any]) -> bool:
     return any(other.get(name, value) != value for name, value in one.items())
 
 
-def _is_output_of(given: Any, expected: Any, found: Any, is_position: Callable[[str], bool]) -> bool:
+def _is_output_of(
+    given: Any, expected: Any, found: Any, is_position: Callable[[str], bool]
+) -> bool:
     stored, wanted, made = (dict(_leaves(each)) for each in (given, expected, found))
     # Defaults can be random, so only stored values are compared.
     changed = (name for name, _ in wanted.items() - made.items())
@@ -190,7 +192,9 @@ class ListProbe:
     def _output_for(self, other: list[Any], stored: list[Any], path: Path) -> Sequence[Any]:
         """Empty if a validator rejects the other list."""
         try:
-            return list(reduce(getitem, path, self._validate(_replaced(self._stored, stored, other))))
+            return list(
+                reduce(getitem, path, self._validate(_replaced(self._stored, stored, other)))
+            )
         except Exception:
             return []
 

@@ -1,7 +1,5 @@
 """Finds a habit from ORMs: a transaction changes a tuple that it has read, and does not put it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

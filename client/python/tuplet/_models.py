@@ -3,11 +3,9 @@
 Pydantic is no dependency: a program with a model has already imported it.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
 from functools import cache
@@ -52,7 +50,7 @@ def dumped(
     if isinstance(value, Enum):
         return dumped(value.value)
     if isinstance(value, datetime) and value.utcoffset():
-        return value.astimezone(timezone.utc)
+        return value.astimezone(UTC)
     if isinstance(value, _SCALARS):
         return value
     if isinstance(value, (list, tuple)):

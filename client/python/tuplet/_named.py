@@ -1,16 +1,12 @@
 """Stores dataclasses and Pydantic models as tuples with named fields."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import inspect
 import unicodedata
 from functools import cache
-from typing import Any, Generic, TypeGuard
+from typing import Any, Generic, TypeGuard, TypeVar
 from weakref import WeakSet
-
-from typing_extensions import TypeVar
 
 from ._contract import TupletError
 from ._kinds import check_condition

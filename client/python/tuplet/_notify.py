@@ -1,7 +1,5 @@
 """Notifications: streams of events that continue after a lost connection, and named readers."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections import defaultdict
@@ -10,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, suppress
 from copy import copy
 from dataclasses import dataclass, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any, Generic
 
 import grpc
@@ -127,7 +125,7 @@ def _start_of(text: str) -> Any:
     raise ValueError(f"start must be 'now', 'all', 'oldest' or a position, got {text!r}")
 
 
-async def _events_of(client: Connection, wanted: Any, start: Any) -> AsyncGenerator[Any, None]:
+async def _events_of(client: Connection, wanted: Any, start: Any) -> AsyncGenerator[Any]:
     """Yields None when the stream has begun, and then its events. Moves `start` past each one."""
     failures, has_begun = 0, False
     while True:
@@ -175,7 +173,7 @@ def _move(start: Any, place: Any) -> None:
     (earlier[0] if earlier else start.seen.add()).CopyFrom(place)
 
 
-async def _answers(client: Connection, request: Any) -> AsyncGenerator[Any, None]:
+async def _answers(client: Connection, request: Any) -> AsyncGenerator[Any]:
     """Yields the messages of a stream until it breaks."""
     client._check_open()
     server, answer = client._server, message("tuplet.v1.NotifyResponse")
@@ -197,7 +195,7 @@ async def _answers(client: Connection, request: Any) -> AsyncGenerator[Any, None
 
 
 def _notice(kind: str) -> Event:
-    return Event(kind, (), 0, None, "", datetime.now(timezone.utc))
+    return Event(kind, (), 0, None, "", datetime.now(UTC))
 
 
 def _whole(revision: list[Any]) -> Iterator[tuple[Any, Event]]:
@@ -208,7 +206,7 @@ def _whole(revision: list[Any]) -> Iterator[tuple[Any, Event]]:
         # If the tuples of a replacement are large, the old one comes first, alone.
         if event.HasField("stored"):
             kind, new = names("EventKind")[event.kind], event.stored
-            at = event.at.ToDatetime(timezone.utc)
+            at = event.at.ToDatetime(UTC)
             fields = plain_tuple(new.tuple)
             outcome = names("JobOutcome")[event.outcome] if event.outcome else None
             yield event.place, Event(kind, fields, new.tuple_id, old, event.reason, at, outcome)

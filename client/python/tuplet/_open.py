@@ -1,12 +1,8 @@
 """`open`: one way to reach a space, whether it is in a folder or in a cluster."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Generator
-from typing import Any
-
-from typing_extensions import Unpack
+from typing import Any, Unpack
 
 from ._client import Client
 from ._connection import ConnectOptions

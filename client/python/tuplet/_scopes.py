@@ -1,7 +1,5 @@
 """Knows whether the running code belongs to a transaction or a handler, and refuses calls there."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from typing import Protocol
 

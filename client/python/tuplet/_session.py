@@ -1,7 +1,5 @@
 """Takes and claims tuples in a session, so that a lost answer loses none (protocol K2, K3, S4)."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math

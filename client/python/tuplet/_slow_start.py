@@ -4,8 +4,6 @@ A proxy can limit the bytes of a whole stream. If each new stream repeated all o
 it would break again before the first reply (thresholds.md).
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import dataclass

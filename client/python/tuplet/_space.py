@@ -1,12 +1,8 @@
 """The methods of a space, such as write, read, take, notify and worker."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Any, TypeVar, overload
-
-from typing_extensions import Unpack
+from typing import Any, TypeVar, Unpack, overload
 
 from ._awaiting import must_await
 from ._claim import Claim

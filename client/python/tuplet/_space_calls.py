@@ -1,7 +1,5 @@
 """Sends the requests of one space."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 

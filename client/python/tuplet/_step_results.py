@@ -4,9 +4,7 @@ A datetime, a tuple and a dataclass would come back as a Timestamp, a list and a
 wrapped in a dict that names its type, with the keys of the TypeScript SDK where that has the type.
 """
 
-from __future__ import annotations
-
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from enum import Enum
 from typing import Any, TypeVar
 from weakref import WeakSet
@@ -67,7 +65,7 @@ def _wrapped(value: Any) -> Any:
         raise TypeError(f"a retry could not restore the {cls.__name__} of a step; return {fix}")
     if isinstance(value, datetime) and not isinstance(value, Timestamp):
         if (offset := value.utcoffset()) is None:
-            return {_DATE: value.replace(tzinfo=timezone.utc), _ZONE: None}
+            return {_DATE: value.replace(tzinfo=UTC), _ZONE: None}
         return {_DATE: value, _ZONE: getattr(value.tzinfo, "key", None) or offset.total_seconds()}
     if isinstance(value, dict):
         if marks := _MARKS & value.keys():

@@ -1,7 +1,5 @@
 """Runs the steps of jobs, and skips those of earlier attempts (semantics 5.20 and 5.21)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager

@@ -1,7 +1,5 @@
 """Carries the jobs and reports of a worker, and continues at another node after a failure. Its thread answers pings and reconnects, also while handlers block."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math

@@ -1,7 +1,5 @@
 """Lets threads call coroutines, and coroutines wait for threads."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import functools

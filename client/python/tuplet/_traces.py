@@ -5,8 +5,6 @@ which ends at once. It is the parent of the handler, the steps, the writes and t
 client/src/calls/opentelemetry.ts writes the same spans.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

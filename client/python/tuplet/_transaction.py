@@ -1,7 +1,5 @@
 """Runs the function of a transaction until it commits (semantics 15)."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

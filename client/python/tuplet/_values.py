@@ -1,10 +1,8 @@
 """Converts Python values, tuples and templates to messages, and back."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
-from datetime import datetime, timedelta, timezone
-from typing import Any, ClassVar, Protocol, TypeAlias, TypedDict, Union
+from datetime import UTC, datetime, timedelta
+from typing import Any, ClassVar, Protocol, TypeAlias, TypedDict
 
 from ._contract import message, number
 from ._kinds import KINDS
@@ -23,7 +21,7 @@ Matcher = message("tuplet.v1.Matcher")
 Tuple = message("tuplet.v1.Tuple")
 Value = message("tuplet.v1.Value")
 
-Seconds = Union[float, timedelta]
+Seconds = float | timedelta
 """A time span: a number of seconds, or a timedelta."""
 
 
@@ -71,7 +69,7 @@ class Timestamp(datetime):
 _TAG_MAX = 126
 # A response holds this many tuples.
 _FOUND_MAX = 1_000
-_EPOCH = Timestamp(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = Timestamp(1970, 1, 1, tzinfo=UTC)
 _SCALARS = {
     bool: "bool_value",
     int: "int_value",

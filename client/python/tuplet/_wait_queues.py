@@ -1,9 +1,7 @@
 """What jobs and transactions wait for: see `Space.wait_queues`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 from ._values import plain, plain_tuple
@@ -122,5 +120,5 @@ def _optional(message: Any, field: str, decode: Any) -> Any:
 
 
 def _time(at: Any) -> datetime:
-    time: datetime = at.ToDatetime(timezone.utc)
+    time: datetime = at.ToDatetime(UTC)
     return time

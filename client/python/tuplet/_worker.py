@@ -1,7 +1,5 @@
 """Workers run a handler for each job that their node sends, and report how it has ended."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import inspect
@@ -11,9 +9,7 @@ import threading
 from collections.abc import AsyncIterator, Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
-from typing import Any, Generic, TypeAlias
-
-from typing_extensions import TypedDict
+from typing import Any, Generic, TypeAlias, TypedDict
 
 from ._awaiting import all_awaited
 from ._claim import Batch, Claim, SyncBatch, SyncClaim, finished, whole
@@ -99,7 +95,7 @@ class Worker:
         self._stream.drain()
         return self
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         if _current.get() is not self:
             yield from self._task.__await__()
 

@@ -4,16 +4,12 @@ with tuplet.sync.open("./data") as space:
     space.write(("order", 17, {"sku": "A"}))
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import CancelledError
 from functools import partial
-from typing import Any, TypeVar, overload
-
-from typing_extensions import Unpack
+from typing import Any, TypeVar, Unpack, overload
 
 import tuplet
 from tuplet import _admin, _jobs, _notify

@@ -269,7 +269,7 @@ function needsPacing({ space, waitMs, requestBytes }: Operation): boolean {
 function decodeMessage(bytes: Uint8Array): ExchangeResponse {
   const replies: Reply[] = [];
   let topology: Topology | null = null;
-  for (const reader = new Reader(bytes); reader.position < reader.end; ) {
+  for (const reader = new Reader(bytes); reader.position < reader.end;) {
     const tag = reader.tag();
     const field = tag >>> 3;
     if (field === ExchangeResponseField.replies)

@@ -106,14 +106,7 @@ export interface OperationInput<Name extends CallName = CallName> {
  * `unconfirmed`: the program has the tuples, but the server has not confirmed their receipts.
  */
 type Stage =
-  | 'refreshing'
-  | 'queued'
-  | 'shared'
-  | 'due'
-  | 'sent'
-  | 'paused'
-  | 'unconfirmed'
-  | 'ended';
+  'refreshing' | 'queued' | 'shared' | 'due' | 'sent' | 'paused' | 'unconfirmed' | 'ended';
 
 /** These fields have the same names in all requests. A codec ignores those that its request lacks. */
 type Envelope = {

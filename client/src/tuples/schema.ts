@@ -25,8 +25,7 @@ export interface StandardSchema<Input = unknown, Output = Input> {
 }
 
 type Result<Output = unknown> =
-  | { readonly value: Output; readonly issues?: undefined }
-  | { readonly issues: readonly Issue[] };
+  { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly Issue[] };
 
 interface Issue {
   readonly message: string;

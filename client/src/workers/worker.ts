@@ -84,10 +84,10 @@ export class StreamWorker implements Worker {
   readonly #options: AnyOptions;
   readonly #owner: JobOwner;
   readonly #closing = new AbortController();
-  readonly #streamEnded = deferred();
+  readonly #streamEnded = Promise.withResolvers<void>();
   /** Resolves when the worker has nothing left to do. */
-  readonly #ended = deferred();
-  readonly #done = deferred();
+  readonly #ended = Promise.withResolvers<void>();
+  readonly #done = Promise.withResolvers<void>();
   /** The jobs whose end has no reply yet, with their runs, by the name of their claim. */
   readonly #jobs = new Map<string, readonly [WorkerJob, Run]>();
   /** Jobs wait if a handler blocks the event loop. */
@@ -457,13 +457,4 @@ function giveBack({ claim }: WorkerJob): void {
 
 function claimName(claim: ClaimToken | null): string {
   return `${claim?.tupleId} ${claim?.revision}`;
-}
-
-/** Like `Promise.withResolvers`, which Node.js 20 lacks. */
-function deferred(): { promise: Promise<void>; resolve(): void; reject(error: unknown): void } {
-  let functions = { resolve: (): void => {}, reject: (_error: unknown): void => {} };
-  const promise = new Promise<void>((resolve, reject) => {
-    functions = { resolve, reject };
-  });
-  return { promise, ...functions };
 }

@@ -1,6 +1,6 @@
 import { inspect } from 'node:util';
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { pattern, small, smallTuple, template } from '../../test/arbitrary.ts';
 import { equalValues, templateMatches } from '../../test/oracle.ts';
 import {
@@ -28,7 +28,7 @@ function compiled(source: TemplateSpec): Template {
   throw new Error(`${result.reason} ${result.field} ${result.message}`);
 }
 
-test('§2 a template matches stored bytes as the reference matcher matches values', (t) => {
+test('§2 a template matches stored bytes as the reference matcher matches values', async (t) => {
   const offsets = new FieldOffsets();
   let matched = 0;
   const property = fc.property(
@@ -45,11 +45,11 @@ test('§2 a template matches stored bytes as the reference matcher matches value
       return true;
     },
   );
-  fc.assert(property, { numRuns: 4_000 });
+  await fc.assert(property, { numRuns: 4_000 });
   t.true(matched > 2_000, `only ${matched} tuples matched`);
 });
 
-test('§1 stored bytes compare as equal exactly if their values are equal', (t) => {
+test('§1 stored bytes compare as equal exactly if their values are equal', async (t) => {
   let equal = 0;
   const property = fc.property(small, small, (a, b) => {
     const x = encodeValue(a);
@@ -58,7 +58,7 @@ test('§1 stored bytes compare as equal exactly if their values are equal', (t) 
     if (isEqual) equal += 1;
     return isEqual === equalValues(a, b);
   });
-  fc.assert(property, { numRuns: 7_000 });
+  await fc.assert(property, { numRuns: 7_000 });
   t.true(equal > 100, `only ${equal} pairs were equal`);
 });
 
@@ -72,7 +72,7 @@ test('§1 an int and a float are equal if their mathematical values are [1.4, 1.
   t.false(areEqual(2n ** 53n + 1n, 2 ** 53) || areEqual(Number.NaN, 0) || areEqual(1, 2));
 });
 
-test("a tuple that matches an alternative has the hash of that alternative's shape", (t) => {
+test("a tuple that matches an alternative has the hash of that alternative's shape", async (t) => {
   const offsets = new FieldOffsets();
   let matched = 0;
   const property = fc.property(
@@ -94,7 +94,7 @@ test("a tuple that matches an alternative has the hash of that alternative's sha
       });
     },
   );
-  fc.assert(property, { numRuns: 4_000 });
+  await fc.assert(property, { numRuns: 4_000 });
   t.true(matched > 1_000, `only ${matched} tuples matched`);
 });
 

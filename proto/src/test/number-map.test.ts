@@ -1,5 +1,5 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { NumberMap } from '../number-map.ts';
 
 const keyOf = fc.oneof(
@@ -14,9 +14,9 @@ const step = fc.oneof(
   fc.record({ kind: fc.constant('delete' as const), key: keyOf, value: fc.constant(0) }),
 );
 
-test('NumberMap behaves like Map, and lists its keys in order', (t) => {
+test('NumberMap behaves like Map, and lists its keys in order', async (t) => {
   const runs = fc.array(step, { maxLength: 300 });
-  fc.assert(
+  await fc.assert(
     fc.property(runs, (steps) => {
       const map = new NumberMap<number>();
       const model = new Map<number, number>();

@@ -1,5 +1,5 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { small, smallTuple, template } from '../../test/arbitrary.ts';
 import {
   blockCount,
@@ -107,7 +107,7 @@ test('§6 a template has the slots of all its alternatives [6.8]', (t) => {
   t.deepEqual(slotsOf([{ matchers: [tags] }]), both);
 });
 
-test("§6 a matching tuple is always in one of the template's slots [6.11]", (t) => {
+test("§6 a matching tuple is always in one of the template's slots [6.11]", async (t) => {
   let matched = 0;
   const named = smallTuple.map((fields) => ['a', ...fields]);
   const sources = template.map((alternatives) => [
@@ -126,7 +126,7 @@ test("§6 a matching tuple is always in one of the template's slots [6.11]", (t)
       return slots?.includes(slot) ?? true;
     });
   });
-  fc.assert(property, { numRuns: 4_000 });
+  await fc.assert(property, { numRuns: 4_000 });
   t.true(matched > 1_000, `only ${matched} tuples matched`);
 });
 

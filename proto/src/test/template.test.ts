@@ -1,5 +1,5 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { template } from '../../test/arbitrary.ts';
 import { templateMatches } from '../../test/oracle.ts';
 import { randomOf, runtime } from '../../test/runtime.ts';
@@ -194,7 +194,7 @@ test('§2 invalid templates are rejected with a reason', (t) => {
   t.is(problemOf(nested).field, 'alternatives[1].matchers[1].negation.any_of');
 });
 
-test('§2 a template in another valid encoding matches the same tuples', (t) => {
+test('§2 a template in another valid encoding matches the same tuples', async (t) => {
   const Message = runtime.lookupType('tuplet.v1.Template');
   const offsets = new FieldOffsets();
   const tuples: readonly (readonly Value[])[] = [
@@ -220,7 +220,7 @@ test('§2 a template in another valid encoding matches the same tuples', (t) => 
       );
     });
   });
-  fc.assert(property, { numRuns: 700 });
+  await fc.assert(property, { numRuns: 700 });
   const inActual = '0a18 0a16 1a14 4a12 0a07 0a0162 12021802 0a07 0a0161 12021800';
   const inPattern = '0a16 0a14 4a12 0a07 0a0162 12020a00 0a07 0a0161 12020a00';
   const record = encodeTuple([
@@ -235,7 +235,7 @@ test('§2 a template in another valid encoding matches the same tuples', (t) => 
   }
 });
 
-test('a compiled template keeps its source bytes, which compile to the same template again', (t) => {
+test('a compiled template keeps its source bytes, which compile to the same template again', async (t) => {
   const property = fc.property(template, fc.nat({ max: 9 }), (spec, before) => {
     const source = encodeTemplate(spec);
     const whole = new Uint8Array(before + source.length + 3);
@@ -248,12 +248,12 @@ test('a compiled template keeps its source bytes, which compile to the same temp
     const direct = compileTemplate(source);
     t.deepEqual(again, direct);
   });
-  fc.assert(property, { numRuns: 200 });
+  await fc.assert(property, { numRuns: 200 });
 });
 
-test('mutated templates are compiled or rejected, and never crash the matcher', (t) => {
+test('mutated templates are compiled or rejected, and never crash the matcher', async (t) => {
   const random = randomOf(5);
-  const samples = fc.sample(template, { numRuns: 500, seed: 9 });
+  const samples = await fc.sample(template, { numRuns: 500, seed: 9 });
   const bytes = encodeTuple(['a', 1, [1, 'b'], new Map([['k', 2]])]);
   const offsets = new FieldOffsets().scan(bytes);
   let rejections = 0;

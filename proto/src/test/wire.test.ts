@@ -1,5 +1,5 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import protobuf from 'protobufjs';
 import {
   DecodeError,
@@ -37,7 +37,7 @@ function written(write: (writer: Writer) => void): Uint8Array {
   return writer.finish();
 }
 
-test('integers survive every encoding, and are encoded like the protobuf runtime does', (t) => {
+test('integers survive every encoding, and are encoded like the protobuf runtime does', async (t) => {
   const property = fc.property(safe, (value) => {
     const theirs = (write: (writer: protobuf.Writer) => unknown): Uint8Array => {
       const writer = protobuf.Writer.create();
@@ -61,7 +61,7 @@ test('integers survive every encoding, and are encoded like the protobuf runtime
     ];
     return back.every((one) => one);
   });
-  fc.assert(property, { numRuns: 2_000 });
+  await fc.assert(property, { numRuns: 2_000 });
 });
 
 test('a writer rejects numbers that do not fit', (t) => {
@@ -113,7 +113,7 @@ test('doubles keep all their bits', (t) => {
   }
 });
 
-test('UTF-8 is checked, decoded and encoded as the platform does', (t) => {
+test('UTF-8 is checked, decoded and encoded as the platform does', async (t) => {
   const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
   const encoder = new TextEncoder();
   const accepts = (bytes: Uint8Array): boolean => {
@@ -148,7 +148,7 @@ test('UTF-8 is checked, decoded and encoded as the platform does', (t) => {
     ),
     { maxLength: 5 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(edges, (list) => {
       const bytes = Uint8Array.from(list);
       return (
@@ -161,7 +161,7 @@ test('UTF-8 is checked, decoded and encoded as the platform does', (t) => {
   const units = fc.array(fc.constantFrom(0x41, 0x7ff, 0xd800, 0xdbff, 0xdc00, 0xdfff, 0xffff), {
     maxLength: 60,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(units, (list) => {
       const text = String.fromCharCode(...list);
       const target = new Uint8Array(text.length * 3);
@@ -186,12 +186,12 @@ test('H is MurmurHash3_x86_128: it gives the result in the documentation of murm
   t.is(hash64(new Uint8Array(0)), 0n);
 });
 
-test('milliseconds survive the conversion to durations and timestamps', (t) => {
+test('milliseconds survive the conversion to durations and timestamps', async (t) => {
   t.deepEqual(durationOfMs(1_500.25), { seconds: 1, nanos: 500_250_000 });
   t.deepEqual(durationOfMs(-1_500), { seconds: -1, nanos: -500_000_000 });
   t.deepEqual(durationOfMs(0.9999999999e3), { seconds: 1, nanos: 0 });
   t.deepEqual(timestampOfMs(-1), { seconds: -1, nanos: 999_000_000 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.integer({ min: -1e12, max: 1e12 }),
       (ms) => msOfDuration(durationOfMs(ms)) === ms && msOfDuration(timestampOfMs(ms)) === ms,

@@ -1,5 +1,4 @@
 /** The rules for the bank that need the whole run. DESIGN.md lists them. */
-import { groupBy } from '../../src/base/group-by.ts';
 import type { RunRecord } from '../run-record.ts';
 import { accountTags } from '../workload.ts';
 import {
@@ -34,7 +33,7 @@ export const bankPaths: readonly string[] = [
 export function checkBank(books: BankBooks, record: Verdicts, hasAllEvents: boolean): void {
   const done = checkAtomicity(books, record, hasAllEvents);
   const written = done.flatMap(({ writes }) => writes.filter(hasVersions));
-  const records = [...groupBy(written, nameOf).values()].flatMap(([first]) => first ?? []);
+  const records = [...Map.groupBy(written, nameOf).values()].flatMap(([first]) => first ?? []);
   const surveys = books.surveys.map(({ items, ...survey }): Entry => {
     const found = new Map(items.map((item) => [nameOf(item), item]));
     const reads = records.map((each) => found.get(nameOf(each)) ?? { ...each, version: 0 });
@@ -78,10 +77,10 @@ function checkSurvey(books: BankBooks, record: Verdicts, { name, beganAt, items 
   const sumOf = (all: readonly Item[]) => all.reduce((sum, { amount }) => sum + amount, 0);
   const balance = sumOf(withTags(...accountTags));
   if (balance !== 0) say(`the sum of all balances is ${balance}`);
-  for (const [key, pair] of groupBy(withTags(...stockTags), (each) => each.key))
+  for (const [key, pair] of Map.groupBy(withTags(...stockTags), (each) => each.key))
     if (pair.length !== 2 || sumOf(pair) !== stockTotal || pair.some(({ amount }) => amount < 0))
       say(`stock ${key} and its sales are ${pair.map(({ amount }) => amount)}`);
-  const places = groupBy(
+  const places = Map.groupBy(
     [
       ...withTags('seat', 'coin', 'order').map(({ id }) => id),
       ...withTags('hold', 'ticket').map(({ amount }) => amount),

@@ -1,5 +1,4 @@
 /** Increments happen exactly once. Uses only the answers of clients. */
-import { groupBy } from '../../src/base/group-by.ts';
 import type { Checker, FoundJson, Operation, Violation } from './history.ts';
 import { uniqueOf } from './values.ts';
 
@@ -47,7 +46,7 @@ export const increments: Checker = {
       operation === 'survey' ? (result.found ?? []) : [],
     );
     const calls = operations.filter(({ operation }) => operation === 'increment');
-    return [...groupBy(calls, counterOf)].flatMap(([unique, own]) =>
+    return [...Map.groupBy(calls, counterOf)].flatMap(([unique, own]) =>
       checkCounter(
         own,
         finals.find(({ tuple }) => uniqueOf(tuple) === unique),

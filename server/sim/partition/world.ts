@@ -535,7 +535,7 @@ export class ClusterWorld {
    */
   async #awaitFollowers(): Promise<void> {
     const scheduler = this.#scheduler;
-    for (let lag = lagOf(this.cluster, this.partitions); lag > lagMax; ) {
+    for (let lag = lagOf(this.cluster, this.partitions); lag > lagMax;) {
       await scheduler.run(scheduler.nowUs + settleMs * 1000, () => this.record.hasFailed);
       const before = lag;
       lag = lagOf(this.cluster, this.partitions);

@@ -47,7 +47,7 @@ export class Quiet {
     let leader = this.#settle();
     // Messages sent before the faults stopped, or by replicas deleted since, arrive by now and may
     // still depose a leader.
-    for (let heard = Number.NaN; leader !== undefined && heard !== replicas.length; ) {
+    for (let heard = Number.NaN; leader !== undefined && heard !== replicas.length;) {
       heard = replicas.length;
       this.#pass(settings.lateMs + pollMs);
       leader = this.#settle();

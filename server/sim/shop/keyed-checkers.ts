@@ -42,7 +42,7 @@ export function checkKeyed(books: KeyedBooks, record: Verdicts, setsClocks: bool
   checkClaims(books, record, jobs);
   if (!setsClocks) checkRates(books, record, jobs);
   const accounts = events.filter(({ tag }) => tag === accountTag);
-  for (const [key, own] of groupBy(accounts, (event) => event.key))
+  for (const [key, own] of Map.groupBy(accounts, (event) => event.key))
     checkGets(books, record, key, checkUnique(books, record, own));
 }
 
@@ -98,7 +98,7 @@ function checkRates(books: KeyedBooks, record: Verdicts, events: readonly ShopEv
   };
   const claims = events.filter(({ kind }) => kind === 'claimed');
   check(definition.total, claims);
-  for (const own of groupBy(claims, ({ key }) => key).values()) check(definition.perKey, own);
+  for (const own of Map.groupBy(claims, ({ key }) => key).values()) check(definition.perKey, own);
 }
 
 /** What a key has after an entry. */
@@ -145,14 +145,4 @@ function checkGets(
     if (!contents.slice(first).some((each) => each.unique === unique))
       record.say('get', `account ${key} was ${contents[first]?.unique}, but a get found ${unique}`);
   }
-}
-
-function groupBy(
-  events: readonly ShopEvent[],
-  numberOf: (event: ShopEvent) => number,
-): ReadonlyMap<number, readonly ShopEvent[]> {
-  const groups = new Map<number, ShopEvent[]>();
-  for (const event of events)
-    groups.set(numberOf(event), [...(groups.get(numberOf(event)) ?? []), event]);
-  return groups;
 }

@@ -3,7 +3,6 @@
  * The money comes from `['purse', key, balance]`, which begins at 0. `['entry', kind, run, amount]` records each move.
  */
 import { decodeTuple } from '@tuplet/proto';
-import { groupBy } from '../../src/base/group-by.ts';
 import type { TupleId } from '../../src/base/ids.ts';
 import type { SpaceEvent } from '../../src/core/partition/events/event-codec.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
@@ -56,7 +55,7 @@ export function checkPayouts(atRest: AtRest): void {
   const jobs = { ...atRest, events };
   checkMoney(jobs, entries);
   checkFees(jobs, entries);
-  for (const own of groupBy(events, ({ tuple }) => tuple.id).values()) {
+  for (const own of Map.groupBy(events, ({ tuple }) => tuple.id).values()) {
     checkChanges(jobs, own);
     checkLastPut(jobs, own, entries);
   }
@@ -65,10 +64,10 @@ export function checkPayouts(atRest: AtRest): void {
 /** Semantics 5.22 and 5.36: each run debits once. It pays or refunds that amount, still holds it, or was deleted. */
 function checkMoney({ record, left, events, deletes }: AtRest, all: readonly Entry[]): void {
   const holders = withTag('payout', left).filter((job) => hasStep(job, 'debit'));
-  const eventsByRun = groupBy(events, ({ tuple }) => runOf(tuple));
+  const eventsByRun = Map.groupBy(events, ({ tuple }) => runOf(tuple));
   const moves = all.filter(({ kind }) => kind !== 'fee' && kind !== 'nothing');
   let outside = 0;
-  for (const [run, entries] of groupBy(moves, (entry) => entry.run)) {
+  for (const [run, entries] of Map.groupBy(moves, (entry) => entry.run)) {
     const say = (text: string): void => record.say('holdings', `run ${run} ${text}`);
     const [debit, again] = entries.filter(({ kind }) => kind === 'debit');
     const ends = entries.filter(({ kind }) => kind !== 'debit');
@@ -100,7 +99,7 @@ function checkMoney({ record, left, events, deletes }: AtRest, all: readonly Ent
 /** Semantics 15.12: at most one transaction cancels a put, and none if it is paid out. */
 function checkFees({ record }: AtRest, all: readonly Entry[]): void {
   const ends = all.filter(({ kind }) => kind === 'fee' || kind === 'payment');
-  for (const [amount, entries] of groupBy(ends, (entry) => entry.amount)) {
+  for (const [amount, entries] of Map.groupBy(ends, (entry) => entry.amount)) {
     const kinds = entries.map(({ kind }) => kind);
     if (kinds.length > 1) record.say('fees', `payout ${amount} has a ${kinds.join(' and a ')}`);
     if (kinds.includes('fee')) record.count('a transaction cancelled a job');

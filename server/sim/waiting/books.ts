@@ -17,13 +17,7 @@ export type Thing = keyof typeof things;
 
 /** `take` and `waitFor` stand alone, and the others are verbs of a transaction. `tx.look` is a read without a put. */
 export type Verb =
-  | 'take'
-  | 'waitFor'
-  | 'tx.take'
-  | 'tx.read'
-  | 'tx.look'
-  | 'tx.increment'
-  | 'tx.retry';
+  'take' | 'waitFor' | 'tx.take' | 'tx.read' | 'tx.look' | 'tx.increment' | 'tx.retry';
 
 export interface Want {
   readonly thing: Thing;

@@ -168,7 +168,7 @@ export class Contender {
     const calls = this.#calls;
     const age = Math.floor(wallOriginMs + calls.nowMs) * agesPerMs + (waiter.id % agesPerMs);
     let place = job && placeOf(job);
-    for (let conflicts = 0; !this.#isCancelled; ) {
+    for (let conflicts = 0; !this.#isCancelled;) {
       waiter.runs += 1;
       await calls.sleep(waiter.runMs ?? 0);
       const run: Run = { age, conflicts, place, changes: [], reads: [] };

@@ -86,7 +86,7 @@ export class Site {
 
   async #commit(changes: readonly RequestedChange[]): Promise<void> {
     const request = commitOf(space, transactionOf(changes));
-    for (let outcome = ''; outcome !== 'committed'; )
+    for (let outcome = ''; outcome !== 'committed';)
       outcome = outcomeOf(await this.#calls.decide(`site ${this.books.site}`, request));
   }
 }

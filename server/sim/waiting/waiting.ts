@@ -1,6 +1,5 @@
 /** Jobs and calls that compete for scarce things through every way to wait. See DESIGN.md. */
 import { decodeTuple, type Value } from '@tuplet/proto';
-import { groupBy } from '../../src/base/group-by.ts';
 import type { Prng } from '../../test/prng.ts';
 import type { ShopPlace } from '../shop/shop.ts';
 import {
@@ -170,7 +169,7 @@ export class Waiting {
     for (const { tuples } of seen.partitions.map(seen.stateOfPartition))
       for (let row = tuples.oldest(id); row >= 0; row = tuples.rows.next(row))
         all.push(decodeTuple(tuples.bytesOf(row)));
-    return groupBy(all, ([, site]) => site);
+    return Map.groupBy(all, ([, site]) => site);
   }
 }
 

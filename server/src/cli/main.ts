@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 /** The first file that the `tuplet` command runs. */
-import module from 'node:module';
+import { enableCompileCache } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { version } from '../node/system/version.ts';
 import { levels, levelsText } from '../schema/levels.ts';
@@ -9,11 +9,8 @@ import { print } from './terminal/terminal.ts';
 
 rejectDebugger();
 tolerateClosedTerminal();
-// Node.js 22 and later can keep compiled code, here if this folder is writable. In the default folder,
-// below /tmp, other users could plant code.
-(module as { enableCompileCache?: (folder: string) => void }).enableCompileCache?.(
-  fileURLToPath(new URL('compile-cache', import.meta.url)),
-);
+// Keeps compiled code here, if this folder is writable. In the default folder, below /tmp, other users could plant code.
+enableCompileCache(fileURLToPath(new URL('compile-cache', import.meta.url)));
 const args = process.argv.slice(2);
 if (args.length === 1 && args[0] === '--version') {
   // As for other commands, a closed pipe counts as success.

@@ -14,7 +14,7 @@ async function finish(client: Client, from: number, to: number): Promise<void> {
   const shop = client.space('shop');
   const order = (at: number) => ['order', from + at, 'x'.repeat(900)];
   await shop.writeMany(Array.from({ length: to - from }, (_, at) => order(at)));
-  for (let left = to - from; left > 0; ) {
+  for (let left = to - from; left > 0;) {
     const claims = await shop.claimMany(['order', f.rest], { limit: left, min: 1 });
     await Promise.all(claims.map((claim) => claim.complete()));
     left -= claims.length;

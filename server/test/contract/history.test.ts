@@ -45,7 +45,7 @@ async function numbersIn(space: Space, options?: HistoryOptions): Promise<unknow
 async function finish(space: Space, from: number, to: number, bytes = 0): Promise<void> {
   const order = (at: number) => ['order', at, { customer: `c${at}` }, 'x'.repeat(bytes)];
   await space.writeMany(Array.from({ length: to - from }, (_, at) => order(from + at)));
-  for (let left = to - from; left > 0; ) {
+  for (let left = to - from; left > 0;) {
     const claims = await space.claimMany(orders, { limit: left, min: 1 });
     await Promise.all(claims.map((claim) => claim.complete()));
     left -= claims.length;

@@ -2,7 +2,7 @@
 import { t as m, type Space } from '@tuplet/client';
 import { keyOf } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { startHouse } from './house.ts';
 
 type Scalar = number | string | boolean | null;
@@ -135,13 +135,13 @@ for (const seed of [1, 2, 3])
     await client.admin.createSpace('grid', { spread: false });
     const space = client.space('grid');
     if (seed > 1) await space.define('a', { key: 1, unique: true });
-    let rows = fc
-      .sample(contents, { seed, numRuns: 600 })
-      .map(([tag, plain, record], id): Row => [tag, id, plain, record]);
+    let rows = (await fc.sample(contents, { seed, numRuns: 600 })).map(
+      ([tag, plain, record], id): Row => [tag, id, plain, record],
+    );
     await space.writeMany(rows as never);
-    const changes = fc.sample(contents, { seed: -seed, numRuns: 60 });
+    const changes = await fc.sample(contents, { seed: -seed, numRuns: 60 });
     const used = new Set<string>();
-    for (const [at, question] of fc.sample(questions, { seed, numRuns: 60 }).entries()) {
+    for (const [at, question] of (await fc.sample(questions, { seed, numRuns: 60 })).entries()) {
       await compare(t, space, rows, question);
       const [tag, plain, record] = changes[at] as (typeof changes)[number];
       const [oldTag, id] = rows[(at * 37) % rows.length] as Row;

@@ -284,7 +284,7 @@ test('a removal leaves the events of a newer reader with the same name [12.1, 12
   })();
   await space.readIfExists(events);
   const removal = space.readers.delete('billing');
-  for (let names = ['billing']; names.length > 0; )
+  for (let names = ['billing']; names.length > 0;)
     names = (await space.readers.list()).map(({ name }) => name);
   isRemoved = true;
   await create(space);

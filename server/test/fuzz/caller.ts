@@ -91,7 +91,7 @@ export class FuzzCaller {
         stream.write(call.damage === undefined ? bytes : damaged(bytes, new Prng(call.damage)));
       }
       if (!part.field.isRepeated) stream.end();
-      for (let idlePolls = 0; this.#open.has(stream) && idlePolls < idlePollsMax; ) {
+      for (let idlePolls = 0; this.#open.has(stream) && idlePolls < idlePollsMax;) {
         await Promise.race([ended, pause(pollMs)]);
         // Other calls can keep the nodes busy for as long as this one waits.
         if (!isAlone()) idlePolls += outcome.isAccepted || outcome.failure ? 1 : 0.05;

@@ -132,8 +132,8 @@ const wrongLine = introduction.split('\n').length;
 
 const settings = {
   compilerOptions: {
-    target: 'ES2023',
-    lib: ['ES2023'],
+    target: 'ES2025',
+    lib: ['ES2025'],
     types: ['node'],
     module: 'NodeNext',
     strict: true,

@@ -84,7 +84,7 @@ test.serial(
     const load = working(client);
     let folder = '';
     // On a busy machine, the first backups may meet less load.
-    for (let before = load.done(); load.done() - before < 12; ) {
+    for (let before = load.done(); load.done() - before < 12;) {
       before = load.done();
       folder = await backedUp(t, cluster.url());
     }

@@ -141,7 +141,7 @@ test('no call fails while the certificates of server and clients are replaced', 
     process.kill(started.pid, 'SIGHUP');
     await log.until(new RegExp(`(reloaded certificates[^]*){${round + 1}}`));
     t.regex(await rejection(url, { tls }), /^none/);
-    for (const before = calls; calls < before + 8; ) await space.count([m.rest]);
+    for (const before = calls; calls < before + 8;) await space.count([m.rest]);
   }
   isOver = true;
   await t.notThrowsAsync(loads);

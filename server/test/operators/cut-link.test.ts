@@ -39,7 +39,7 @@ test('if two of three nodes cannot reach each other, the third one leads, and th
   let leaders = await leadersOf(third);
   // Until no leader changes while the clients work. On a busy machine, a leader can be silent for so
   // long that the others elect a new one.
-  for (let before = ''; !isLed(leaders) || leaders.join() !== before; ) {
+  for (let before = ''; !isLed(leaders) || leaders.join() !== before;) {
     before = leaders.join();
     if (isLed(leaders)) await Promise.all(clients.map((client, at) => work(client, `led-${at}`)));
     leaders = await leadersOf(third);
@@ -51,7 +51,7 @@ test('if two of three nodes cannot reach each other, the third one leads, and th
     'node-1: cannot reach node-2, which is running\n',
     'node-2: cannot reach node-1, which is running\n',
   ];
-  for (let out = ''; !cuts.every((cut) => out.includes(cut)); )
+  for (let out = ''; !cuts.every((cut) => out.includes(cut));)
     ({ out } = await runCommand(['cluster', 'status'], { env }));
   heal?.();
   while (isLed(leaders)) leaders = await leadersOf(third);

@@ -3,7 +3,7 @@
  * TUPLET_PAIRS_PROGRAMS.
  */
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { PairCoverage } from './coverage.ts';
 import { run } from './driver.ts';
 import { programs } from './programs.ts';
@@ -16,7 +16,7 @@ const shrinkingMsMax = 60_000;
 test.serial('random programs behave like the model, and cover each pair of features', async (t) => {
   const coverage = new PairCoverage();
   let failedAtMs = Number.POSITIVE_INFINITY;
-  const property = fc.asyncProperty(programs, async (program) => {
+  const property = fc.property(programs, async (program) => {
     if (performance.now() > failedAtMs + shrinkingMsMax) return;
     // Each program restarts AVA's timeout, so that a run can be long.
     t.timeout(120_000);
@@ -25,8 +25,8 @@ test.serial('random programs behave like the model, and cover each pair of featu
       throw error;
     });
   });
-  const { failed, errorInstance } = await fc.check(property, { seed, numRuns, unbiased: true });
-  t.false(failed, `TUPLET_PAIRS_SEED=${seed}\n${errorInstance}`);
+  const options = { seed, numRuns, plugins: [fc.unbiased()] };
+  await t.notThrowsAsync(fc.assert(property, options), `TUPLET_PAIRS_SEED=${seed}`);
   const pairs = coverage.pairs();
   for (const { pair, jobs } of pairs.slice(1, 4)) t.log(`rare: ${pair} in ${jobs} jobs`);
   const missing = pairs.filter(({ jobs }) => jobs === 0).map(({ pair }) => pair);

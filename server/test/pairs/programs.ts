@@ -1,5 +1,5 @@
 /** Random programs: the settings of a space, and operations that run one after the other. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 /** After each operation, the server's clock advances by this many ms. */
 export const tickMs = 10_000;

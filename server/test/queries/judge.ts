@@ -2,7 +2,7 @@
  * Keeps a copy of the tuples in SQLite, with one row for each value, and answers queries with SQL. It uses
  * none of Tuplet's code to encode, match or sort.
  */
-import { load } from './packages.ts';
+import { DatabaseSync, type StatementSync } from 'node:sqlite';
 
 export type Scalar = null | boolean | number | Date | string | Uint8Array;
 export type Data = Scalar | readonly Data[] | { readonly [name: string]: Data };
@@ -67,20 +67,13 @@ export function literal(value: Data): string {
   return Number.isSafeInteger(content) ? String(content) : `number('${content}')`;
 }
 
-interface Database {
-  exec(sql: string): void;
-  all(sql: string): { answer: number }[];
-  prepare(sql: string): { run(values: unknown[]): { lastInsertRowid: number } };
-  function(name: string, body: (text: string) => number, options: object): void;
-}
-
 /** The tuples of one tag. Queries return their keys. */
 export class Judge {
-  readonly #database: Database = new (load('node-sqlite3-wasm').Database)();
-  readonly #insert: ReturnType<Database['prepare']>;
+  readonly #database = new DatabaseSync(':memory:');
+  readonly #insert: StatementSync;
 
   constructor() {
-    this.#database.function('number', (text) => Number(text), { deterministic: true });
+    this.#database.function('number', { deterministic: true }, (text) => Number(text));
     this.#database.exec(`
       CREATE TABLE tuples (age INTEGER PRIMARY KEY AUTOINCREMENT, key UNIQUE, root INTEGER);
       CREATE TABLE nodes (id INTEGER PRIMARY KEY, parent INTEGER, name, kind, value);
@@ -97,12 +90,8 @@ export class Judge {
   }
 
   #store(parent: number, name: number | string, value: Data): number {
-    const id = this.#insert.run([
-      parent,
-      cell(name),
-      kinds[kindOf(value)],
-      cell(value),
-    ]).lastInsertRowid;
+    const columns = [parent, cell(name), kinds[kindOf(value)], cell(value)];
+    const id = Number(this.#insert.run(...columns).lastInsertRowid);
     for (const [childName, child] of childrenOf(value)) this.#store(id, childName, child);
     return id;
   }
@@ -141,10 +130,10 @@ export class Judge {
         `(SELECT id FROM nodes WHERE parent = ${parent} AND name = ${literal(name)})`,
       'root',
     );
-    const rows = this.#database.all(`
+    const query = this.#database.prepare(`
       SELECT ${answer} AS answer
       FROM tuples CROSS JOIN nodes n ON n.id = root LEFT JOIN nodes field ON field.id = ${field}
       WHERE ${where}`);
-    return rows.map((row) => row.answer);
+    return query.all().map((row) => Number(row['answer']));
   }
 }

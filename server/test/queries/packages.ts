@@ -1,4 +1,4 @@
-/** Loads SQLite and the data. Install them with `npm ci --prefix server/test/queries/packages`. */
+/** Loads the data. Install it with `npm ci --prefix server/test/queries/packages`. */
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { repositoryRoot } from '../repository.ts';

@@ -37,7 +37,7 @@ export async function programOf(page: string, name?: string): Promise<Program> {
   );
   const { code, map } = await transform(
     `(async (require, console, fetch, process) => {${body}\n})`,
-    { loader: 'ts', target: 'node20', sourcemap: true },
+    { loader: 'ts', target: 'node26', sourcemap: true },
   );
   const lines = new SourceMap(JSON.parse(map));
   const lineOf = (position: string): number => {

@@ -9,7 +9,7 @@ import {
 } from '@tuplet/client';
 import { templateBytes } from '@tuplet/client/internal';
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { formatTuple } from '../../src/cli/language/format.ts';
 import { LanguageError, parseTemplate, parseTuple } from '../../src/cli/language/parse.ts';
 import { templateSource } from '../../src/cli/language/template-source.ts';
@@ -188,9 +188,9 @@ test('a tuple survives being written, read, printed and written again', async (t
     await node.close();
   });
   const space = client.space('default');
-  const tuples = fc
-    .sample(fc.array(values, { maxLength: 5 }), 500)
-    .map((fields, at) => [at, ...fields]);
+  const tuples = (await fc.sample(fc.array(values, { maxLength: 5 }), { numRuns: 500 })).map(
+    (fields, at) => [at, ...fields],
+  );
   await space.writeMany(tuples);
   for (const tuple of tuples) {
     const read = await space.take([tuple[0] as number, m.rest]);
@@ -204,8 +204,8 @@ test('a tuple survives being written, read, printed and written again', async (t
   }
 });
 
-test('formatted text parses to the same tuple', (t) => {
-  fc.assert(
+test('formatted text parses to the same tuple', async (t) => {
+  await fc.assert(
     fc.property(fc.array(values, { minLength: 1, maxLength: 5 }), (fields) => {
       t.deepEqual(parseTuple(formatTuple(fields)), fields);
     }),

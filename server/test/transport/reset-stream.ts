@@ -102,7 +102,7 @@ function send(socket: Socket, frame: string): void {
 
 function countData(bytes: Buffer): number {
   let count = 0;
-  for (let at = prefaceBytes; at + headerBytes <= bytes.length; ) {
+  for (let at = prefaceBytes; at + headerBytes <= bytes.length;) {
     if (bytes[at + 3] === dataType) count += 1;
     at += headerBytes + bytes.readUIntBE(at, 3);
   }

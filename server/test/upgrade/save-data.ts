@@ -17,7 +17,7 @@ try {
   const ballast = ['job', 'ballast', 'ballast '.repeat(8_000)] as const;
   const snapshotCount = (): number =>
     readdirSync(join(server.folder, 'snapshots')).filter((name) => /\d$/.test(name)).length;
-  for (const before = snapshotCount(); snapshotCount() <= before; ) {
+  for (const before = snapshotCount(); snapshotCount() <= before;) {
     await jobs.write(ballast);
     await jobs.take(ballast);
   }

@@ -1,12 +1,12 @@
 import { Call, TakeRequest } from '@tuplet/proto/contract';
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { asking } from '../../../test/operations.ts';
 import { Session, type SessionHost } from '../session.ts';
 
 const id = fc.oneof(fc.nat({ max: 300 }), fc.maxSafeNat());
 
-test('a take is encoded as the contract says, for all numbers and waits', (t) => {
+test('a take is encoded as the contract says, for all numbers and waits', async (t) => {
   const property = fc.property(
     id,
     fc.oneof(fc.nat({ max: 10_000_000 }), fc.constant(Number.POSITIVE_INFINITY)),
@@ -36,5 +36,5 @@ test('a take is encoded as the contract says, for all numbers and waits', (t) =>
       });
     },
   );
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });

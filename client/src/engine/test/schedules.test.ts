@@ -1,7 +1,7 @@
 /** Random schedules of calls and faults: no tuple is lost or delivered twice, and no call hangs. */
 import { encodeTuple } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { asking, type TestOperation, testSpace, writing } from '../../../test/operations.ts';
 import { makeWorld, type World } from '../../../test/world.ts';
 
@@ -106,7 +106,7 @@ function judge(t: ExecutionContext, world: World, { writes, takes }: Started): v
   t.is(world.clock.timers, 0);
 }
 
-test('K1–K3 under random disconnects, losses and cancels, no tuple is lost or delivered twice', (t) => {
+test('K1–K3 under random disconnects, losses and cancels, no tuple is lost or delivered twice', async (t) => {
   let found = 0;
   let cancelled = 0;
   const property = fc.property(fc.array(step, { minLength: 10, maxLength: 120 }), (steps) => {
@@ -120,12 +120,12 @@ test('K1–K3 under random disconnects, losses and cancels, no tuple is lost or 
       if (take.reason === 'CANCELLED') cancelled += 1;
     }
   });
-  fc.assert(property, { numRuns: 400 });
+  await fc.assert(property, { numRuns: 400 });
   t.true(found > 500, `${found} found`);
   t.true(cancelled > 10, `${cancelled} cancelled`);
 });
 
-test('S4 a client that was paused for longer than its lease delivers no tuple that others may have [4.9]', (t) => {
+test('S4 a client that was paused for longer than its lease delivers no tuple that others may have [4.9]', async (t) => {
   const property = fc.property(
     fc.array(fc.nat({ max: 12_000 }), { minLength: 5, maxLength: 40 }),
     (pauses) => {
@@ -161,5 +161,5 @@ test('S4 a client that was paused for longer than its lease delivers no tuple th
       }
     },
   );
-  fc.assert(property, { numRuns: 200 });
+  await fc.assert(property, { numRuns: 200 });
 });

@@ -31,7 +31,7 @@ test.serial(
     t.is(threads, 0);
     lasting = {};
     while (threads === 0) await new Promise(setImmediate);
-    for (const until = looks + 2; looks < until; ) await new Promise(setImmediate);
+    for (const until = looks + 2; looks < until;) await new Promise(setImmediate);
     t.is(threads, 1);
   },
 );

@@ -1,5 +1,5 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { DeadlineHeap } from '../deadline-heap.ts';
 
 test('keys come out by deadline, and by key if deadlines are equal', (t) => {
@@ -25,13 +25,13 @@ test('a key has one deadline, the last one set', (t) => {
   t.is(heap.size, 0);
 });
 
-test('the heap behaves like a sorted map', (t) => {
+test('the heap behaves like a sorted map', async (t) => {
   const step = fc.oneof(
     fc.record({ kind: fc.constant('set' as const), key: fc.nat(20), ms: fc.nat(50) }),
     fc.record({ kind: fc.constant('delete' as const), key: fc.nat(20), ms: fc.nat(50) }),
     fc.record({ kind: fc.constant('take' as const), key: fc.nat(20), ms: fc.nat(50) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const heap = new DeadlineHeap();
       const model = new Map<number, number>();

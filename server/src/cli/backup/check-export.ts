@@ -49,7 +49,7 @@ export async function* linesOf(input: FileHandle): AsyncGenerator<string> {
   const decoder = new TextDecoder();
   const buffer = Buffer.alloc(chunkBytes);
   let line = '';
-  for (let position = 0, isEnd = false; !isEnd; ) {
+  for (let position = 0, isEnd = false; !isEnd;) {
     const { bytesRead } = await input.read({ buffer, position });
     position += bytesRead;
     isEnd = bytesRead === 0;

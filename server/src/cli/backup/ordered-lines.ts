@@ -58,7 +58,7 @@ export class OrderedLines {
     if (this.#waiting.length === 0) return;
     const bytes = Buffer.from(`${this.#waiting.join('\n')}\n`);
     this.#waiting = [];
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const { bytesWritten } = await this.#file.write(bytes, at, bytes.length - at, this.#written);
       at += bytesWritten;
       this.#written += bytesWritten;

@@ -402,10 +402,6 @@ function tellServing(
   const target = address === defaultListen ? '' : ` -s ${server}`;
   if (isatty(2)) say(nextSteps(target, options.logLevel));
   else logger.info(`to see its tuples in a browser, run: tuplet console${target}`);
-  if (Number.parseInt(process.versions.node, 10) < 22)
-    logger.info(
-      `this is Node.js ${process.versions.node}: a busy server is faster with Node.js 24`,
-    );
 }
 
 /** What a person at a terminal can do next. `target`: the option that names this server, if needed. */

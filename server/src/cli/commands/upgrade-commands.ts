@@ -110,7 +110,7 @@ ${examples(`cluster downgrade --to ${levels.levelMin}`)}`,
 export async function lower(session: Session, to: number): Promise<void> {
   const { admin } = session.client;
   const level = await admin.setLevel(to);
-  for (let said = ''; ; ) {
+  for (let said = ''; ;) {
     const { nodes } = await admin.describeCluster({ signal: session.signal });
     session.progress();
     const left = nodes.filter(

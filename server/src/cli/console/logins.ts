@@ -26,8 +26,7 @@ const checkMs = 10_000;
 
 /** The result of an attempt to log in, with the value of `Set-Cookie`. */
 export type LoggedIn =
-  | { readonly cookie: string }
-  | { readonly status: number; readonly error: string };
+  { readonly cookie: string } | { readonly status: number; readonly error: string };
 
 const unknownToken: LoggedIn = { status: 401, error: 'the cluster does not accept this token' };
 

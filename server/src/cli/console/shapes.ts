@@ -37,7 +37,7 @@ export async function shapesOf(
     }
   };
   const isSearched = (await space.count()) <= searchedMax;
-  for (let known = -1; known < tags.size && tags.size < tagsMax; ) {
+  for (let known = -1; known < tags.size && tags.size < tagsMax;) {
     known = tags.size;
     const others: Pattern = known === 0 ? [t.rest] : [t.not(t.oneOf(...tags)), t.rest];
     const { tuples, isAll } = await readSome(space, others, ...tupleStates);

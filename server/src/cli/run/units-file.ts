@@ -23,7 +23,7 @@ export const unitExample: string =
 export async function loadUnits(file: string, names: readonly string[]): Promise<UnitsFile> {
   const imported: object = await import(pathToFileURL(file).href);
   const require = createRequire(file);
-  // Node.js 22 also lists ES modules there, but only those that `require` has loaded.
+  // Node.js also lists ES modules there, but only those that `require` has loaded.
   const commonJs = require.cache[file];
   const exported: unknown = commonJs === undefined ? imported : commonJs.exports;
   const all = new Map(

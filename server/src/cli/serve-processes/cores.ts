@@ -14,7 +14,7 @@ export function autoProcesses(memoryBytes: number, cores: number = coresAllowed(
   return Math.max(1, Math.floor(fitting));
 }
 
-/** The cores that this process may use. Node.js 20 ignores the CPU quotas of control groups. */
+/** The cores that this process may use. Node.js can miss the CPU quotas of the parents of its control group. */
 function coresAllowed(): number {
   return Math.min(availableParallelism(), coresOfQuota(textOf));
 }

@@ -2,7 +2,6 @@
  * Plans which leadership to move next: away from draining nodes and slow disks, and so that all
  * nodes lead about the same work.
  */
-import { groupBy } from '../../base/group-by.ts';
 import type { GroupId, NodeId } from '../../base/ids.ts';
 import type { GroupPlacement } from '../../schema/gen/map.ts';
 import { Balance, type Loads } from './balance.ts';
@@ -80,7 +79,7 @@ export function nextLeaderMove(
 /** Finds the shortest chain of hand-overs that is worth it. Its last one comes first, because it overloads no node. */
 function forBalance(options: readonly Option[], balance: Balance): Option | undefined {
   const heavy = options.filter(({ group }) => balance.isHeavy(group));
-  const byNode = groupBy(heavy, ({ from }) => from);
+  const byNode = Map.groupBy(heavy, ({ from }) => from);
   let best: { readonly last: Option; readonly gain: number } | undefined;
   const extend = (
     chain: readonly Option[],

@@ -36,11 +36,7 @@ export interface Change {
 }
 
 export type ChangeRejection =
-  | 'already joint'
-  | 'not joint'
-  | 'joint needs voters'
-  | 'no voters left'
-  | 'more than one voter';
+  'already joint' | 'not joint' | 'joint needs voters' | 'no voters left' | 'more than one voter';
 
 export type ChangeOutcome =
   | { readonly kind: 'changed'; readonly configuration: Configuration }

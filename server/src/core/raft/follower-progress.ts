@@ -227,7 +227,7 @@ export class Inflights {
 
   /** Removes all appends up to `index`, because the follower has acknowledged them. */
   freeTo(index: number): void {
-    for (let oldest = this.#appends.first(); oldest !== undefined && oldest.index <= index; ) {
+    for (let oldest = this.#appends.first(); oldest !== undefined && oldest.index <= index;) {
       this.#bytes -= oldest.bytes;
       this.#appends.shift();
       oldest = this.#appends.first();

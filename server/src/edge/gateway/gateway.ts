@@ -33,7 +33,7 @@ import type { HistoryPorts } from '../api/history-handler.ts';
 import { TopologyFeed } from '../api/topology.ts';
 import type { UnaryPorts } from '../api/unary.ts';
 import type { WorkStream } from '../api/work-stream.ts';
-import { cancelledCalls, hasResetLimit, limitResets } from '../limits/cancelled-calls.ts';
+import { limitResets } from '../limits/cancelled-calls.ts';
 import { type ClientBounds, ClientLimits } from '../limits/client-limits.ts';
 import { FailedLogins } from '../limits/failed-logins.ts';
 import { UnsentBytes } from '../limits/unsent-bytes.ts';
@@ -185,7 +185,6 @@ export class Gateway {
     this.#access = options.access;
     this.#server = new Server({
       interceptors: [
-        ...(hasResetLimit ? [] : [cancelledCalls(() => hostClock.monotonicMs())]),
         // Before the others, so that it also counts rejected calls.
         ...(meters === undefined ? [] : [meters.interceptor]),
         this.#entrance(options, limit, clients),
@@ -326,7 +325,7 @@ export class Gateway {
    */
   async close(withinMs: number): Promise<void> {
     for (const stream of [...this.#streams]) stream.leave();
-    // With Node.js 24, gRPC reports its end at once, although calls continue.
+    // gRPC reports its end at once, although calls continue.
     this.#server.tryShutdown(() => undefined);
     // Connections that never sent anything have no calls.
     const used = [...this.#sockets].filter(({ bytesRead }) => bytesRead > 0);

@@ -31,7 +31,7 @@ export async function* readChunks(pieces: AsyncIterable<Uint8Array>): AsyncItera
   let chunk: Uint8Array | undefined;
   let used = 0;
   for await (const piece of pieces) {
-    for (let at = 0; at < piece.length; ) {
+    for (let at = 0; at < piece.length;) {
       if (chunk === undefined) {
         head[headUsed] = piece[at] as number;
         headUsed += 1;

@@ -43,7 +43,7 @@ export class TagArranger implements Arranger {
     ...[{ record }, tag, wanted, signal]: Parameters<Arranger['arrange']>
   ): Promise<Arranged> {
     const { partitions, peerTransport, pause, onMerge } = this.#options;
-    for (let failures = 0; failures < failuresMax; ) {
+    for (let failures = 0; failures < failuresMax;) {
       await this.#settled(signal);
       const space = new RoutedSpace(record, partitions.map);
       const last = wanted === 'spread' ? undefined : lastSplitOf(space, tag, wanted);

@@ -31,12 +31,12 @@ export async function* checkSegment(
     file = await disk.open(name);
     const size = await file.size();
     if (size < bytesMin) return damaged(`a segment has ${size} bytes, expected ${bytesMin}`);
-    for (let wanted = readBytes; offset < end; ) {
+    for (let wanted = readBytes; offset < end;) {
       const bytes = await file.read(offset, Math.min(wanted, end - offset));
       yield bytes.length;
       const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
       let at = 0;
-      for (let frame = frameAt(bytes, view, 0, seed); frame !== undefined; ) {
+      for (let frame = frameAt(bytes, view, 0, seed); frame !== undefined;) {
         at = frame.end;
         frame = frameAt(bytes, view, at, seed);
       }

@@ -286,7 +286,7 @@ async function writeZeros(
   const file = await disk.create(name);
   try {
     let synced = 0;
-    for (let offset = 0; offset < bytes && !stop(); ) {
+    for (let offset = 0; offset < bytes && !stop();) {
       const size = Math.min(segmentWriteBytes, bytes - offset);
       await file.write(offset, zeros.subarray(0, size));
       offset += size;

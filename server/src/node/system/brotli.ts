@@ -1,4 +1,4 @@
-/** Compresses the records of files. Brotli, because Node.js 20 has no zstd. */
+/** Compresses the records of files with Brotli. */
 import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib';
 
 /** At quality 1, text shrinks as much as with deflate at level 1, in a third of the time. */

@@ -94,7 +94,7 @@ class HostFile implements DiskFile {
   write(offset: number, bytes: Uint8Array): Promise<void> | undefined {
     if (bytes.length >= pooledWriteBytesMin) return writeAll(this.#descriptor, offset, bytes);
     try {
-      for (let done = 0; done < bytes.length; ) {
+      for (let done = 0; done < bytes.length;) {
         done += fs.writeSync(this.#descriptor, bytes, done, bytes.length - done, offset + done);
       }
     } catch (error) {
@@ -189,7 +189,7 @@ function isZero(bytes: Uint8Array): boolean {
 
 async function writeAll(descriptor: number, offset: number, bytes: Uint8Array): Promise<void> {
   try {
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const left = bytes.length - done;
       // A write can be incomplete, for example just before the disk is full.
       done += (await writeBytes(descriptor, bytes, done, left, offset + done)).bytesWritten;

@@ -11,9 +11,9 @@ const heapGrowthPercent = 30;
  * collection several times a second, because the young objects might not fit.
  */
 const youngRoomShare = 0.6;
-/** The young generation stops growing at this share of the memory limit. Node.js 24 lets it reach 128 MiB. */
+/** The young generation stops growing at this share of the memory limit. V8 would let it reach 128 MiB. */
 const youngShare = 1 / 16;
-/** On any node it stops at this size, in bytes, as with Node.js 20. */
+/** On any node it stops at this size, in bytes. */
 const youngBytesMax = 32 * 1_024 * 1_024;
 /**
  * V8 keeps the shapes that compiled code uses for this many collections after their last object has died. With

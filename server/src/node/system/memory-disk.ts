@@ -84,7 +84,7 @@ class MemoryFile implements DiskFile {
   #size = 0;
 
   async write(offset: number, bytes: Uint8Array): Promise<void> {
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const at = offset + done;
       const within = at % chunkBytes;
       const part = bytes.subarray(done, done + chunkBytes - within);
@@ -102,7 +102,7 @@ class MemoryFile implements DiskFile {
     const end = Math.max(offset, Math.min(this.#size, offset + size));
     const fits = scratch !== undefined && scratch.length >= end - offset;
     const bytes = fits ? scratch.subarray(0, end - offset).fill(0) : new Uint8Array(end - offset);
-    for (let at = offset; at < end; ) {
+    for (let at = offset; at < end;) {
       const within = at % chunkBytes;
       const length = Math.min(end - at, chunkBytes - within);
       const chunk = this.#chunks.get((at - within) / chunkBytes);

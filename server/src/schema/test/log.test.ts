@@ -15,7 +15,7 @@ import {
   Writer,
 } from '@tuplet/proto';
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { FormatError } from '../../base/format-error.ts';
 import type {
   LogIndex,
@@ -372,7 +372,7 @@ function encode(value: Entry): Uint8Array {
 }
 
 for (const [kind, arbitrary] of Object.entries(commands)) {
-  test(`an entry with ${kind} is decoded unchanged`, (t) => {
+  test(`an entry with ${kind} is decoded unchanged`, async (t) => {
     const property = fc.property(fc.tuple(wide, arbitrary as fc.Arbitrary<Command>), (made) => {
       const value: Entry = {
         level: levels.levelMax,
@@ -382,12 +382,12 @@ for (const [kind, arbitrary] of Object.entries(commands)) {
       const read = readEntry(new Reader(encode(value)));
       deepStrictEqual(plain(read), plain(value));
     });
-    fc.assert(property, { numRuns: 200 });
+    await fc.assert(property, { numRuns: 200 });
     t.pass();
   });
 }
 
-test('the protobufjs runtime reads our encoding, and writes the same bytes', (t) => {
+test('the protobufjs runtime reads our encoding, and writes the same bytes', async (t) => {
   const property = fc.property(entry, (value) => {
     const ours = encode(value);
     const message = runtime.deserialize(Buffer.from(ours));
@@ -397,7 +397,7 @@ test('the protobufjs runtime reads our encoding, and writes the same bytes', (t)
     const kind = value.command.kind.replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
     deepStrictEqual(message.command, kind);
   });
-  fc.assert(property, { numRuns: 700 });
+  await fc.assert(property, { numRuns: 700 });
   t.pass();
 });
 
@@ -441,7 +441,7 @@ test('each field has the name given in log.proto', (t) => {
   });
 });
 
-test('a truncated entry is rejected', (t) => {
+test('a truncated entry is rejected', async (t) => {
   const property = fc.property(
     entry,
     fc.double({ min: 0, max: 0.999, noNaN: true }),
@@ -451,11 +451,11 @@ test('a truncated entry is rejected', (t) => {
       throws(() => readEntry(new Reader(part)), DecodeError);
     },
   );
-  fc.assert(property, { numRuns: 400 });
+  await fc.assert(property, { numRuns: 400 });
   t.pass();
 });
 
-test('modified bytes are rejected, or decode to another valid entry', (t) => {
+test('modified bytes are rejected, or decode to another valid entry', async (t) => {
   const property = fc.property(
     entry,
     fc.nat(),
@@ -477,7 +477,7 @@ test('modified bytes are rejected, or decode to another valid entry', (t) => {
       deepStrictEqual(plain(readEntry(new Reader(encode(read)))), plain(read));
     },
   );
-  fc.assert(property, { numRuns: 1_000 });
+  await fc.assert(property, { numRuns: 1_000 });
   t.pass();
 });
 

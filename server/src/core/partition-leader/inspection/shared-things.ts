@@ -33,7 +33,7 @@ export function relaxed(
 ): Uint8Array {
   const reader = new Reader(template.bytes, template.start, template.end);
   writer.reset();
-  for (let alternative = 0; reader.position < reader.end; ) {
+  for (let alternative = 0; reader.position < reader.end;) {
     const pattern = reader.tag() === listTag ? template.alternatives[alternative++] : undefined;
     if (pattern === undefined) {
       reader.lanes();
@@ -43,7 +43,7 @@ export function relaxed(
     const fields = new Reader(reader.lengthDelimited());
     writer.byte(listTag);
     const mark = writer.open();
-    for (let field = 0; fields.position < fields.end; ) {
+    for (let field = 0; fields.position < fields.end;) {
       const tag = fields.tag();
       if (tag === listTag) {
         const [bytes, matcher] = [fields.lengthDelimited(), matchers[field]];

@@ -49,7 +49,7 @@ export class FirstMatches {
   /** The number of rows before a position. */
   #rank(position: Position): number {
     let low = 0;
-    for (let high = this.rows.length; low < high; ) {
+    for (let high = this.rows.length; low < high;) {
       const middle = (low + high) >>> 1;
       const other = this.#positions.get(this.rows[middle] as Row) as Position;
       if (comparePositions(other, position, this.#order) < 0) low = middle + 1;

@@ -38,7 +38,7 @@ export class RankedTree<Item extends TreeItem> {
     this.#seed = (this.#seed * 48_271) % 0x3fff_ffdd;
     node.weight = this.#seed;
     node.parent = node.left = node.right = undefined;
-    for (let at = this.#root; at !== undefined; ) {
+    for (let at = this.#root; at !== undefined;) {
       const side = isEarlier(node.item, at.item) ? 'left' : 'right';
       node.parent = at;
       at = at[side];

@@ -223,7 +223,7 @@ export class Search implements SlicedSearch {
     let isOver = false;
     let last = noRow;
     // Finding that no candidate is left can use up each slice.
-    for (let isExhausted = false; !isOver && (isExhausted || this.#comparisons.bytes < end); ) {
+    for (let isExhausted = false; !isOver && (isExhausted || this.#comparisons.bytes < end);) {
       const changed = this.#changed.pop();
       if (changed !== undefined) {
         // The row may be free by now, or have a tuple that the search will reach later.

@@ -139,7 +139,7 @@ export class SessionHome {
     this.#stalledMs += Math.max(0, nowMs - this.#tickedMs - stallMs);
     this.#tickedMs = nowMs;
     const ranMs = nowMs - this.#stalledMs;
-    for (let due = this.#leases.takeDue(ranMs); due !== undefined; ) {
+    for (let due = this.#leases.takeDue(ranMs); due !== undefined;) {
       this.#end(due);
       due = this.#leases.takeDue(ranMs);
     }

@@ -1,6 +1,5 @@
 /** Finds the cuts that could divide some sampled tuples, and chooses the one that helps most (decision 0035). */
 import { blockSlots, prefixWidths } from '@tuplet/proto';
-import { groupBy } from '../../../base/group-by.ts';
 import { tagsMax } from '../../../base/limits.ts';
 import type { Sample, SampledCommit } from '../context/load-sample.ts';
 
@@ -120,7 +119,7 @@ function boundary(
   positionOf: (sample: Sample) => number,
   width: number,
 ): number | undefined {
-  const byStep = groupBy(samples, (sample) => Math.floor(positionOf(sample) / width));
+  const byStep = Map.groupBy(samples, (sample) => Math.floor(positionOf(sample) / width));
   const steps = [...byStep.keys()].sort((one, other) => other - one);
   const total = weightOf(all);
   let best: { readonly at: number; readonly miss: number } | undefined;
@@ -143,7 +142,7 @@ function clustersOf({ samples, commits, isBusy, tagOf, hasKey }: Workload): Map<
     [...new Set(tuples.map((sample) => tagOf(sample) ?? immovable))].sort();
   const rateOf = (some: readonly SampledCommit[]): number =>
     some.reduce((sum, { rate }) => sum + rate, 0);
-  const ties = [...groupBy(commits, ({ tuples }) => tagsOf(tuples).join('\n')).values()]
+  const ties = [...Map.groupBy(commits, ({ tuples }) => tagsOf(tuples).join('\n')).values()]
     .filter((alike) => rateOf(alike) >= tyingShare * rateOf(commits))
     .map(([commit]) => tagsOf(commit?.tuples ?? []));
   if (!isBusy) ties.push(tagsOf(samples.filter(hasKey)));
@@ -162,7 +161,7 @@ function tagsToMove(
   { samples, wanted, tagOf }: Workload,
   clusters: ReadonlyMap<string, string>,
 ): ReadonlySet<string> {
-  const byCluster = groupBy(samples, (sample) => {
+  const byCluster = Map.groupBy(samples, (sample) => {
     const tag = tagOf(sample) ?? immovable;
     return clusters.get(tag) ?? tag;
   });

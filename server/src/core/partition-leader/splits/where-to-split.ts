@@ -9,7 +9,6 @@ import {
   type Value,
   valueText,
 } from '@tuplet/proto';
-import { groupBy } from '../../../base/group-by.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { tagsMax, tupleOverheadBytes } from '../../../base/limits.ts';
 import type { PlanSplit, SpaceTag, SplitPlanned } from '../../../schema/gen/coordination.ts';
@@ -188,7 +187,7 @@ function heaviestOf(
   samples: readonly Sample[],
   groupOf: (sample: Sample) => unknown,
 ): readonly Sample[] {
-  const groups = [...groupBy(samples, groupOf).values()];
+  const groups = [...Map.groupBy(samples, groupOf).values()];
   return groups.sort((one, other) => weightOf(other) - weightOf(one))[0] ?? [];
 }
 

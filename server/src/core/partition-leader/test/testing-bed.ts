@@ -210,7 +210,7 @@ export class TestingPartition {
   /** Removes and returns the sent messages of one kind. */
   take<K extends FromLeader['kind']>(kind: K): Said<K>[] {
     const found: Said<K>[] = [];
-    for (let i = 0; i < this.said.length; ) {
+    for (let i = 0; i < this.said.length;) {
       const { message } = this.said[i] as { readonly message: FromLeader };
       if (message.kind !== kind) i += 1;
       else {

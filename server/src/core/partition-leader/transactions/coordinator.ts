@@ -10,7 +10,6 @@
  */
 
 import { flatMap, merge } from '../../../base/collections.ts';
-import { groupBy } from '../../../base/group-by.ts';
 import type { PartitionId } from '../../../base/ids.ts';
 import { agesPerMs } from '../../../base/limits.ts';
 import type {
@@ -361,7 +360,7 @@ export class Coordinator {
   /** Y7: a claim has ended if none of the partitions has it. */
   #lostClaim({ change, missing }: Attempt): StoredRejection | undefined {
     if (missing.length === 0) return undefined;
-    const misses = groupBy(missing, (position) => position);
+    const misses = Map.groupBy(missing, (position) => position);
     for (const { position, action } of flatMap(change.parts, ({ changes }) => changes))
       if (action.kind === 'claim' && misses.get(position)?.length === action.holders)
         return merge(rejected('claim-ended'), { position });

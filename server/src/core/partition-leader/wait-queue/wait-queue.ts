@@ -377,7 +377,7 @@ export class WaitQueue {
     const { tuples } = this.#context.state;
     for (const lane of this.#needingSeveral) if (lanes.has(lane)) lane.lacking = 0;
     // Most waiters match every job of their queue.
-    for (let row = queue.next(queue.all), last = noRow; row !== noRow && row !== last; ) {
+    for (let row = queue.next(queue.all), last = noRow; row !== noRow && row !== last;) {
       this.offer(tuples.idOf(row));
       [last, row] = [row, queue.next(queue.all)];
     }
@@ -400,7 +400,7 @@ export class WaitQueue {
 
   #searchInOrder(queue: Queue, lanes: readonly Lane[]): void {
     for (const lane of lanes)
-      for (let last: Waiter | undefined; queue.hasNext && lane.first && lane.head !== last; ) {
+      for (let last: Waiter | undefined; queue.hasNext && lane.first && lane.head !== last;) {
         last = lane.head;
         this.#context.comparisons.add(rowBytes);
         if (!this.#context.comparisons.isSpent) last.service.search(last);

@@ -1,7 +1,6 @@
 /** Enters the jobs that the log says wait for tuples here, and tells their partitions when to wake them (protocol A1, A2). */
 import { Fifo, type Layout, manyMax } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
-import { groupBy } from '../../../base/group-by.ts';
 import type { PartitionId, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Woken } from '../../../schema/gen/coordination.ts';
 import type { ClaimKey, ReadId, WaitRequest } from '../../../schema/gen/log.ts';
@@ -180,7 +179,7 @@ export class JobWaiters implements Waker {
         targets.push([to, wake.job]);
     }
     this.#unsent = [];
-    for (const [to, all] of groupBy(targets, ([partition]) => partition))
+    for (const [to, all] of Map.groupBy(targets, ([partition]) => partition))
       for (let at = 0; at < all.length; at += manyMax) {
         const jobs = all.slice(at, at + manyMax).map(([, job]) => job);
         ports.sendLeader(to, { kind: 'wake', from, jobs });

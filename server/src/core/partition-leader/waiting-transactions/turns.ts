@@ -1,7 +1,6 @@
 /** Gives a waiting transaction its turn: reserves what it needs, and wakes it (protocol Q2 to Q5). */
 
 import { type Meter, numberOf } from '@tuplet/proto';
-import { groupBy } from '../../../base/group-by.ts';
 import type { Slot, TupleId } from '../../../base/ids.ts';
 import type { Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -231,10 +230,10 @@ export class Turns implements Service<TransactionWaiter> {
       if (waiter.group !== undefined) this.enqueue(waiter);
     }
     waitQueue.unblockAll();
-    const firsts = [...groupBy(waiters, (each) => each.group ?? each).values()].flatMap(
+    const firsts = [...Map.groupBy(waiters, (each) => each.group ?? each).values()].flatMap(
       ([first]) => first?.wokenFor ?? [],
     );
-    for (const [tuple, { length }] of groupBy(firsts, (each) => each))
+    for (const [tuple, { length }] of Map.groupBy(firsts, (each) => each))
       this.#wakeOtherGroups(state.tuples.rowOf(tuple), groupsPerStall * length);
   }
 

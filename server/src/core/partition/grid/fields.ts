@@ -170,7 +170,7 @@ function accepts(field: Field, bytes: Uint8Array, start: number, end: number): b
   if (tag === StoredTag.NULL) return field.isNullable;
   if (field.stored.length === 0) return isOfKind(field.kind as Kind, tag);
   // A binary search, because no budget counts this work.
-  for (let low = 0, high = field.stored.length; low < high; ) {
+  for (let low = 0, high = field.stored.length; low < high;) {
     const middle = (low + high) >>> 1;
     const value = field.stored[middle] as Uint8Array;
     const order = compareBytes(value, 0, value.length, bytes, start, end);

@@ -47,7 +47,7 @@ export class SpaceTagMap<Item> {
   ofKey(space: SpaceId, key: Uint8Array, length: number = key.length): Item | undefined {
     const tags = this.#spaces.get(space);
     if (tags === undefined) return undefined;
-    for (let low = 0, high = tags.length; low < high; ) {
+    for (let low = 0, high = tags.length; low < high;) {
       const middle = (low + high) >>> 1;
       const each = tags[middle] as Tagged<Item>;
       const order = compareBytes(each.key, 0, each.key.length, key, 0, length);

@@ -53,7 +53,7 @@ export function filterOf(jobs: Uint8Array): Uint8Array {
     if (count < keysMax) keys[count] = key;
     count += 1;
   };
-  for (const reader = new Reader(jobs); reader.position < reader.end; ) {
+  for (const reader = new Reader(jobs); reader.position < reader.end;) {
     const { tuple, outcome } = readNested(reader, readFinishedJob);
     add(idKey(tuple.id));
     add(outcomeKey(outcome));
@@ -168,7 +168,7 @@ function visit(
 ): boolean {
   const tag = bytes[start];
   if (tag !== StoredTag.LIST && tag !== StoredTag.RECORD) return visitor(bytes, start, end, path);
-  for (let at = contentStart(bytes, start); at < end; ) {
+  for (let at = contentStart(bytes, start); at < end;) {
     let value = afterLength(bytes, at);
     at = value + lengthAt(bytes, at + 1);
     let step = intoList;

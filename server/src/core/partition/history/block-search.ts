@@ -66,7 +66,7 @@ export function withoutMatches(
 ): { readonly kept: Uint8Array; readonly count: number } {
   const writer = new Writer(jobs.length);
   let count = 0;
-  for (const reader = new Reader(jobs); reader.position < reader.end; ) {
+  for (const reader = new Reader(jobs); reader.position < reader.end;) {
     const record = reader.lengthDelimited();
     if (isMatch(decodeMessage(readFinishedJob, record))) count += 1;
     else writer.lengthDelimited(record);

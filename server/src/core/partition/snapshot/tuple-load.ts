@@ -125,7 +125,7 @@ export function readTupleFields(reader: Reader, tuple: LoadedTuple): void {
   tuple.state = 'ready';
   tuple.failures = tuple.size = tuple.originalId = tuple.keyHash = tuple.depth = 0;
   tuple.from = tuple.to = reader.end;
-  for (let tag = 0; reader.position < reader.end; ) {
+  for (let tag = 0; reader.position < reader.end;) {
     tag = nextTag(reader, tag);
     if (tag === tupleTags.id) id = reader.uint64();
     else if (tag === tupleTags.revision) revision = reader.uint64();

@@ -201,7 +201,7 @@ export class SortedRows<Probe> {
   #find(group: number, value: number, probe: Probe): Row {
     const leaves = this.#leaves;
     let low = 0;
-    for (let high = leaves.length - 1; low < high; ) {
+    for (let high = leaves.length - 1; low < high;) {
       const middle = (low + high) >>> 1;
       if (this.#endsBefore(middle, group, value, probe)) low = middle + 1;
       else high = middle;
@@ -209,7 +209,7 @@ export class SortedRows<Probe> {
     this.#leaf = low;
     const leaf = leaves[low] as Leaf;
     low = 0;
-    for (let high = leaf.count; low < high; ) {
+    for (let high = leaf.count; low < high;) {
       const middle = (low + high) >>> 1;
       if (this.#isBefore(leaf, middle, group, value, probe)) low = middle + 1;
       else high = middle;

@@ -94,7 +94,7 @@ function writeValue(
   writer.byte(0);
   if (kind !== StoredTag.LIST && kind !== StoredTag.RECORD) return false;
   const begin = writer.position;
-  for (let at = content; at < end && writer.position - begin <= partMax; ) {
+  for (let at = content; at < end && writer.position - begin <= partMax;) {
     const element = contentStart(bytes, at);
     at = element + lengthAt(bytes, at + 1);
     writer.byte(elementTag);

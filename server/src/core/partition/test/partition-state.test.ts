@@ -1,7 +1,7 @@
 import { deepStrictEqual, strictEqual } from 'node:assert';
 import { env } from 'node:process';
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { LogIndex, Sequence, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Entry, Operation, SessionOperation } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
@@ -188,17 +188,17 @@ function behavesLikeModel(history: readonly Choice[]): void {
   strictEqual(heard.present.size, model.tuples.size);
 }
 
-test('a space behaves like its model for every command (E1 to E5, T2 to T6)', (t) => {
-  fc.assert(fc.property(choices(100), behavesLikeModel), { numRuns });
+test('a space behaves like its model for every command (E1 to E5, T2 to T6)', async (t) => {
+  await fc.assert(fc.property(choices(100), behavesLikeModel), { numRuns });
   t.pass();
 });
 
-test('jobs with steps behave like their model [5.22, 5.27, 15.6, 15.7, 15.12]', (t) => {
-  fc.assert(fc.property(choices(150, true), behavesLikeModel), { numRuns });
+test('jobs with steps behave like their model [5.22, 5.27, 15.6, 15.7, 15.12]', async (t) => {
+  await fc.assert(fc.property(choices(150, true), behavesLikeModel), { numRuns });
   t.pass();
 });
 
-test('no entry depends on how much its templates read', (t) => {
+test.serial('no entry depends on how much its templates read', async (t) => {
   const counted = Object.getOwnPropertyDescriptor(ComparisonMeter.prototype, 'bytes') ?? {};
   let bytes = 0;
   const get = (): number => {
@@ -211,16 +211,15 @@ test('no entry depends on how much its templates read', (t) => {
   WorkMeter.prototype.limit = () => undefined;
   const property = fc.property(choices(100), behavesLikeModel);
   try {
-    fc.assert(property, { numRuns: Math.ceil(numRuns / 10) });
+    await fc.assert(property, { numRuns: Math.ceil(numRuns / 10) });
   } finally {
-    // Other test files share the thread.
     Object.defineProperty(ComparisonMeter.prototype, 'bytes', counted);
     WorkMeter.prototype.limit = limit;
   }
   t.pass();
 });
 
-test('a snapshot that is cut while entries continue equals the state at its index', (t) => {
+test('a snapshot that is cut while entries continue equals the state at its index', async (t) => {
   const property = fc.property(
     fc.boolean().chain((isForJobs) => {
       const history = choices(60, isForJobs);
@@ -271,6 +270,6 @@ test('a snapshot that is cut while entries continue equals the state at its inde
       strictEqual(stateHashOf(loaded), stateHashOf(state));
     },
   );
-  fc.assert(property, { numRuns: Math.ceil(numRuns / 2) });
+  await fc.assert(property, { numRuns: Math.ceil(numRuns / 2) });
   t.pass();
 });

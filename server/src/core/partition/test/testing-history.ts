@@ -4,7 +4,7 @@
  */
 
 import { encodeTuple, encodeValue, fieldPaths } from '@tuplet/proto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   idIn,
   type LogIndex,

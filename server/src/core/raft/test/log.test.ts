@@ -1,5 +1,5 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { configurationOf } from '../configuration.ts';
 import { RaftLog, type Unwritten } from '../log.ts';
 import { Entry, EntryKind, noBytes, type Snapshot } from '../message.ts';
@@ -50,7 +50,7 @@ test('a page of entries has as many as fit, and at least one', (t) => {
   t.is(log.entriesFrom(10, noLimit).length, 0);
 });
 
-test('any sequence of appends and writes gives the same log and the same disk as plain arrays', (t) => {
+test('any sequence of appends and writes gives the same log and the same disk as plain arrays', async (t) => {
   const move = fc.oneof(
     fc.record({
       kind: fc.constant('append' as const),
@@ -60,7 +60,7 @@ test('any sequence of appends and writes gives the same log and the same disk as
     fc.record({ kind: fc.constant('write' as const) }),
     fc.record({ kind: fc.constant('finish' as const) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(move, { maxLength: 60 }), (moves) => {
       const log = logOf([]);
       let model: Entry[] = [];

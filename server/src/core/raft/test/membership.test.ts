@@ -1,5 +1,5 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { assertConfiguration, configurationOf, isJoint } from '../configuration.ts';
 import {
   applyChange,
@@ -523,12 +523,14 @@ const anyChange = fc.record({
   context: fc.uint8Array({ maxLength: 5 }),
 });
 
-test('changes survive being encoded', (t) => {
-  fc.assert(fc.property(anyChange, (wish) => t.deepEqual(decodeChange(encodeChange(wish)), wish)));
+test('changes survive being encoded', async (t) => {
+  await fc.assert(
+    fc.property(anyChange, (wish) => t.deepEqual(decodeChange(encodeChange(wish)), wish)),
+  );
 });
 
-test('after any sequence of changes, configurations are valid and majorities overlap', (t) => {
-  fc.assert(
+test('after any sequence of changes, configurations are valid and majorities overlap', async (t) => {
+  await fc.assert(
     fc.property(fc.array(anyChange, { maxLength: 12 }), (wishes) => {
       let before = configurationOf([1, 2, 3]);
       for (const wish of wishes) {

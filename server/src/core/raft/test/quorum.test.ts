@@ -1,11 +1,11 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { jointVote, majorityReached, majorityVote } from '../quorum.ts';
 
 const reached = fc.array(fc.nat(20), { minLength: 1, maxLength: 9 });
 
-test('the committed index is the highest one that more than half of the voters have', (t) => {
-  fc.assert(
+test('the committed index is the highest one that more than half of the voters have', async (t) => {
+  await fc.assert(
     fc.property(reached, (values) => {
       const index = majorityReached(
         values.map((match) => ({ match })),
@@ -23,8 +23,8 @@ test('without voters, every index is reached and every vote is won', (t) => {
   t.is(majorityVote(0, 0, 0), 'won');
 });
 
-test('a vote is decided exactly when no other answer can change it', (t) => {
-  fc.assert(
+test('a vote is decided exactly when no other answer can change it', async (t) => {
+  await fc.assert(
     fc.property(fc.nat(9), fc.nat(9), fc.nat(9), (granted, rejected, open) => {
       const voters = granted + rejected + open;
       fc.pre(voters > 0);

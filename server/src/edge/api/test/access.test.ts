@@ -419,7 +419,7 @@ test('no call fails while the token of a client is replaced', async (t) => {
       users: users.map((each) => ({ ...each, tokens })),
     }));
   const someCalls = async (): Promise<void> => {
-    for (const before = calls; calls < before + 8; ) await space.count();
+    for (const before = calls; calls < before + 8;) await space.count();
   };
   for (let round = 0; round < 2; round += 1) {
     const old = new BareClient(address, token);

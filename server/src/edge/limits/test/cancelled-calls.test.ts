@@ -1,4 +1,5 @@
 import type { Http2Session } from 'node:http2';
+import { setImmediate as turn } from 'node:timers/promises';
 import {
   Client,
   credentials,
@@ -10,7 +11,7 @@ import {
 } from '@grpc/grpc-js';
 import { http2Stream } from '@tuplet/proto/grpc-internals';
 import test, { type ExecutionContext } from 'ava';
-import { cancelledCalls, hasResetLimit, limitResets } from '../cancelled-calls.ts';
+import { drain, limitResets } from '../cancelled-calls.ts';
 
 type Answer = sendUnaryData<Buffer>;
 type Call = ServerUnaryCall<Buffer, Buffer>;
@@ -22,13 +23,9 @@ interface Pinged extends Omit<Http2Session, 'ping'> {
 
 const same = (bytes: Buffer): Buffer => bytes;
 const nothing = Buffer.alloc(0);
-const turn = (): Promise<void> => new Promise(setImmediate);
 
-/**
- * A server that answers `/t/now` at once and `/t/wait` when the test says so. Without `nowMs`, Node.js has the
- * higher limit.
- */
-async function start(t: ExecutionContext, nowMs?: () => number) {
+/** A server that answers `/t/now` at once, and `/t/wait` when the test says so. */
+async function start(t: ExecutionContext) {
   const sessions = new Set<Http2Session>();
   const seen: ServerInterceptor = (_method, call) => {
     const stream = http2Stream(call);
@@ -36,12 +33,12 @@ async function start(t: ExecutionContext, nowMs?: () => number) {
     return call as never;
   };
   const server = new Server({
-    interceptors: nowMs === undefined ? [seen] : [cancelledCalls(nowMs), seen],
+    interceptors: [seen],
     // So short that the test sees a ping soon. The timeout allows for a busy machine.
     'grpc.keepalive_time_ms': 50,
     'grpc.keepalive_timeout_ms': 60_000,
   });
-  if (nowMs === undefined) limitResets(server);
+  limitResets(server);
   const waiting: Answer[] = [];
   let cancelled = 0;
   const method = (path: string) => ({
@@ -90,16 +87,15 @@ async function start(t: ExecutionContext, nowMs?: () => number) {
   return { sessions, waiting, begin, cancelMany };
 }
 
-test('an open call outlives 2,000 cancelled calls of its connection', async (t) => {
-  const { sessions, waiting, begin, cancelMany } = await start(t, () => 0);
+test('an open call outlives the drain of its connection', async (t) => {
+  const { sessions, waiting, begin } = await start(t);
   const open = begin('/t/wait');
   while (waiting.length === 0) await turn();
   const [first] = sessions as Set<Pinged>;
   const [answer] = waiting;
   if (first === undefined) throw new Error('the server has no connection');
-  for (let round = 0; round < 8; round += 1) await cancelMany(250);
-  t.is(await begin('/t/now').ended, 'OK');
-  t.true(sessions.size > 3, 'the client continues on new connections');
+  drain(first as Http2Session);
+  while (sessions.size === 1) t.is(await begin('/t/now').ended, 'OK');
   // The client has begun to close the first one. The server must not take it for broken.
   while (!first.closed && !first.destroyed) await turn();
   const ping = first.ping.bind(first);
@@ -114,25 +110,12 @@ test('an open call outlives 2,000 cancelled calls of its connection', async (t) 
   t.is(await open.ended, 'OK');
 });
 
-test('only before Node.js 24, a client that cancels 2,000 calls needs new connections', async (t) => {
-  const { sessions, waiting, begin, cancelMany } = await start(
-    t,
-    hasResetLimit ? undefined : () => 0,
-  );
+test('a client that cancels 2,000 calls keeps its connection', async (t) => {
+  const { sessions, waiting, begin, cancelMany } = await start(t);
   const open = begin('/t/wait');
   while (waiting.length === 0) await turn();
   for (let round = 0; round < 8; round += 1) await cancelMany(250);
   waiting[0]?.(null, nothing);
   t.is(await open.ended, 'OK');
-  t.is(sessions.size === 1, hasResetLimit);
-});
-
-test('a client that cancels 20 calls a second keeps its connection', async (t) => {
-  let nowMs = 0;
-  const { sessions, cancelMany } = await start(t, () => nowMs);
-  for (let round = 0; round < 5; round += 1) {
-    await cancelMany(200);
-    nowMs += 10_000;
-  }
   t.is(sessions.size, 1);
 });

@@ -3,7 +3,6 @@
  * after a cursor and the events that the client has received since then.
  */
 
-import { groupBy } from '../../../base/group-by.ts';
 import type { LogIndex, PartitionId } from '../../../base/ids.ts';
 import { notifyMessageBytes } from '../../../base/limits.ts';
 import { ancestry, type Lineage } from '../../../core/cluster/lineage.ts';
@@ -251,7 +250,7 @@ function placesOf(
  * merge, so a gap could let it overtake a grandchild.
  */
 function connected(lines: readonly (readonly PartitionId[])[]): PartitionId[] {
-  return [...groupBy(lines, ([root]) => root).values()].flatMap((family) => {
+  return [...Map.groupBy(lines, ([root]) => root).values()].flatMap((family) => {
     const [first = []] = family;
     const shared = first.findLastIndex((each, at) => family.every((line) => line[at] === each));
     return family.flatMap((line) => line.slice(shared));

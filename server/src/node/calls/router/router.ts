@@ -833,7 +833,7 @@ export class Router {
     this.#timerMs = Number.POSITIVE_INFINITY;
     this.#readClock();
     const now = this.#nowMs;
-    for (let number = this.#deadlines.takeDue(now); number !== undefined; ) {
+    for (let number = this.#deadlines.takeDue(now); number !== undefined;) {
       this.#callDue(number, now);
       number = this.#deadlines.takeDue(now);
     }

@@ -2,7 +2,6 @@
 
 import { durationMsMax, errorRow, hash32, limits, manyMax } from '@tuplet/proto';
 import { flatMap, merge } from '../../../base/collections.ts';
-import { groupBy } from '../../../base/group-by.ts';
 import { originOf } from '../../../base/ids.ts';
 import { batchShrinking } from '../../../core/partition/jobs/failure-limits.ts';
 import { claimLost, type Failure, isFailure } from '../../../schema/failure.ts';
@@ -160,7 +159,7 @@ export class Settlements {
     if (this.#unsent.length === 0) return;
     const unsent = this.#unsent;
     this.#unsent = [];
-    const requests = groupBy(unsent, ({ report: { item }, job }) => {
+    const requests = Map.groupBy(unsent, ({ report: { item }, job }) => {
       const { outcome } = item;
       const place = `${originOf(item)} at depth ${job?.assignment.depth}`;
       if (outcome.kind !== 'complete') return `settle in ${place}`;

@@ -3,7 +3,6 @@
  * stays open until its last job has ended.
  */
 import { present } from '../../../base/assert.ts';
-import { groupBy } from '../../../base/group-by.ts';
 import { originOf, type PartitionId, type SessionId, type TupleId } from '../../../base/ids.ts';
 import { rootOf } from '../../../core/cluster/lineage.ts';
 import type { Failure } from '../../../schema/failure.ts';
@@ -80,13 +79,13 @@ export class WorkerSessions {
 
   /** X2: the worker has confirmed that it has these jobs. */
   confirm(claims: readonly TakenClaim[]): void {
-    for (const [id, its] of groupBy(claims, ({ session }) => session))
+    for (const [id, its] of Map.groupBy(claims, ({ session }) => session))
       this.#get(id).sendReceipts(its.map(receiptOf));
   }
 
   /** X3: keeps the jobs that a worker still has, and returns those that have never reached it. */
   inherit(lastSession: SessionId | undefined, running: readonly TakenClaim[]): void {
-    const bySession = groupBy(running, ({ session }) => session);
+    const bySession = Map.groupBy(running, ({ session }) => session);
     if (lastSession !== undefined && !bySession.has(lastSession)) bySession.set(lastSession, []);
     const holders = (this.#context.target() ?? this.#context.ports.spaces.lineage).partitions;
     // After a split, a partition must not close the takes before its relatives have their receipts.
@@ -94,7 +93,7 @@ export class WorkerSessions {
     // Older sessions too, because the last stream may have ended before it had closed their takes.
     const inherited = Array.from(bySession, ([id, claims]) => ({
       session: this.#add(id, claims.length + partitions.length),
-      claims: groupBy(claims, (claim) => this.#rootOf(originOf(claim))),
+      claims: Map.groupBy(claims, (claim) => this.#rootOf(originOf(claim))),
     }));
     for (const partition of partitions) this.#closeTakes(partition, [...inherited]);
     this.renew();

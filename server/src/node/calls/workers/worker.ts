@@ -1,5 +1,4 @@
 /** The node's side of a worker's stream: checks that the worker is alive, gives it jobs, and ends the stream. */
-import { groupBy } from '../../../base/group-by.ts';
 import type { PartitionId, SessionId } from '../../../base/ids.ts';
 import type { Failure } from '../../../schema/failure.ts';
 import type { ClaimKey } from '../../../schema/gen/log.ts';
@@ -109,7 +108,7 @@ export class Worker {
     for (const { batchId } of running) this.#batchId = Math.max(this.#batchId, batchId);
     if (running.length > namedPerTurnMax) yield;
     let added = 0;
-    for (const batch of groupBy(running, (job) => job.batchId || job).values()) {
+    for (const batch of Map.groupBy(running, (job) => job.batchId || job).values()) {
       this.#jobs.add(batch, undefined);
       added += batch.length;
       if (added < namedPerTurnMax) continue;

@@ -134,7 +134,7 @@ export function readBatch<Item>(
   let from = 0;
   let to = 0;
   const items: Item[] = [];
-  for (let tag = 0; reader.position < reader.end; ) {
+  for (let tag = 0; reader.position < reader.end;) {
     tag = nextTag(reader, tag, tag === tags.items);
     if (tag === tags.from) from = reader.uint64();
     else if (tag === tags.to) to = reader.uint64();

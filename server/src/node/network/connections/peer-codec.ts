@@ -41,7 +41,7 @@ export function writeFrames(frames: readonly Uint8Array[]): Buffer {
 export function readFrames(bytes: Uint8Array): readonly Uint8Array[] {
   const reader = new Reader(bytes);
   const frames: Uint8Array[] = [];
-  for (let tag = 0; reader.position < reader.end; ) {
+  for (let tag = 0; reader.position < reader.end;) {
     tag = nextTag(reader, tag, tag === framesTag);
     if (tag !== framesTag) throw unknownField();
     const frame = reader.lengthDelimited();

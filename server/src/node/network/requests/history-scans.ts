@@ -234,7 +234,7 @@ class Scan {
   #filtersFrom(block: Block, own: FileAddress): readonly FileAddress[] {
     const { file, offset } = placeAt(own);
     const addresses = [own];
-    for (let next = this.#history.blockBefore(block.first); next !== undefined; ) {
+    for (let next = this.#history.blockBefore(block.first); next !== undefined;) {
       const address = filterAt(next);
       if (address === undefined) break;
       const place = placeAt(address);

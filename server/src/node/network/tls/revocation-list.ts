@@ -45,7 +45,7 @@ const empty = Buffer.alloc(0);
 /** Splits DER into its elements. Ends early if a length is invalid. */
 function elementsOf(der: Buffer): readonly Element[] {
   const elements: Element[] = [];
-  for (let at = 0; at + 2 <= der.length; ) {
+  for (let at = 0; at + 2 <= der.length;) {
     const first = der.readUInt8(at + 1);
     // From 128 on, the rest of the byte is the size of the length.
     const size = first < 128 ? 0 : first - 128;

@@ -57,7 +57,7 @@ export function inTurn<G extends Timed>(
   { wants, work }: GroupTask<G>,
 ): number {
   const { length } = groups;
-  for (let again = true; again; ) {
+  for (let again = true; again;) {
     again = false;
     for (let count = 0; count < length; count += 1) {
       const at = (first + count) % length;

@@ -1,7 +1,6 @@
 /** Stops a replica whose entry fails, and names entries for operators (decision 0018). */
 import type { BugListener } from '../../../base/assert.ts';
 import { DiskError } from '../../../base/environment.ts';
-import { groupBy } from '../../../base/group-by.ts';
 import type { LogIndex } from '../../../base/ids.ts';
 import { spaceOf } from '../../../core/partition/apply.ts';
 import type { Outcome } from '../../../core/partition/outcome.ts';
@@ -30,7 +29,7 @@ export function applyOrStop(
 
 /** Such as `1 define in space shop, 3 receipt`. Contains no data of tuples. */
 export function describeCommands(commands: readonly Command[], map: SpaceNames): string {
-  const alike = groupBy(commands, (command) => describeCommand(command, map));
+  const alike = Map.groupBy(commands, (command) => describeCommand(command, map));
   return [...alike].map(([text, { length }]) => `${length} ${text}`).join(', ');
 }
 

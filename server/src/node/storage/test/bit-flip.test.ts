@@ -90,7 +90,7 @@ function lastFrame(world: DiskWorld): { file: string; from: number; to: number }
     const bytes = present(world.disk.contents(file), 'a segment');
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     const seed = seedOf(salt, Number(file.slice(4)));
-    for (let at = 0; ; ) {
+    for (let at = 0; ;) {
       const frame = frameAt(bytes, view, at, seed);
       if (frame === undefined) break;
       last = { file, from: at, to: frame.end };

@@ -14,7 +14,7 @@ function framesOf(world: DiskWorld): readonly number[] {
   const bytes = present(world.disk.contents(segment), 'a segment');
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const offsets = [0];
-  for (let at = 0; ; ) {
+  for (let at = 0; ;) {
     const frame = frameAt(bytes, view, at, seedOf(salt, 1));
     if (frame === undefined) return offsets;
     at = frame.end;

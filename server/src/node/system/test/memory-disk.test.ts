@@ -1,5 +1,5 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { DiskError } from '../../../base/environment.ts';
 import { MemoryDisk } from '../memory-disk.ts';
 
@@ -9,7 +9,7 @@ test('a file returns what was written, with zeros in gaps, and nothing beyond it
     bytes: fc.uint8Array({ maxLength: 70_000 }),
   });
   await fc.assert(
-    fc.asyncProperty(fc.array(write, { maxLength: 5 }), fc.nat(250_000), async (writes, cut) => {
+    fc.property(fc.array(write, { maxLength: 5 }), fc.nat(250_000), async (writes, cut) => {
       const file = await new MemoryDisk().create('log');
       let model = Buffer.alloc(0);
       const resize = (size: number): void => {

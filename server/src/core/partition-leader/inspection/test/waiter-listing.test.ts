@@ -45,7 +45,7 @@ function list(all: readonly TransactionWaiter[], question: Partial<AskWaiters> =
     { kind: 'waiters', template: undefined, job: undefined, limit: 100, ...question },
   );
   const slices: number[] = [];
-  for (let isDone = false; !isDone; ) {
+  for (let isDone = false; !isDone;) {
     const before = comparedBytes();
     isDone = listing.resume(sliceBytes);
     slices.push(comparedBytes() - before);

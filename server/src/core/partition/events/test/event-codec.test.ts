@@ -1,5 +1,5 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { LogIndex, Slot, SpaceId, TimestampMs, TupleId } from '../../../../base/ids.ts';
 import type { TupleState } from '../../../../schema/gen/results.ts';
 import type { TupleColumns } from '../../store/rows.ts';
@@ -90,7 +90,7 @@ const columnsOf = fc.record({
 
 const noJob = { session: undefined, claimedAtMs: undefined, reasons: [], steps: [] };
 
-test('an event is decoded unchanged, whatever its numbers and sizes', (t) => {
+test('an event is decoded unchanged, whatever its numbers and sizes', async (t) => {
   const event = fc.record({
     kind: fc.constantFrom(...kinds),
     head: fc.record({ revision: anyRevision, position: fc.nat(2 ** 20 - 1), timestampMs: wide }),
@@ -99,7 +99,7 @@ test('an event is decoded unchanged, whatever its numbers and sizes', (t) => {
     old: fc.uint8Array(size),
     oldRevision: wide,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(event, (all) => {
       const { kind, head, columns, bytes, oldRevision } = all;
       const old = kind === 'replaced' ? all.old : undefined;

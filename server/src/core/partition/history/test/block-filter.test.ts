@@ -10,7 +10,7 @@ import {
   Writer,
 } from '@tuplet/proto';
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { HistoryQuery } from '../../../../schema/gen/coordination.ts';
 import { type FinishedJob, writeFinishedJob } from '../../../../schema/gen/results.ts';
 import { home } from '../../test/testing-driver.ts';
@@ -79,18 +79,18 @@ function matcherFor(wanted: Value, pick: () => number): MatcherSpec {
   return { kind: 'record', entries: new Map(entries as [string, MatcherSpec][]) };
 }
 
-test('a filter never hides a job that matches', (t) => {
+test('a filter never hides a job that matches', async (t) => {
   const fields = fc.array(value, { minLength: 1, maxLength: 3 });
-  const property = fc.property(fields, fc.infiniteStream(fc.nat()), scalar, (its, numbers, one) => {
+  const property = fc.property(fields, fc.iterator(fc.nat()), scalar, (its, numbers, one) => {
     const job = jobOf(its);
-    const matchers = its.map((field) => matcherFor(field, () => numbers.next().value));
+    const matchers = its.map((field) => matcherFor(field, () => numbers.next().value ?? 0));
     const byTemplate = queryOf([is('other')], matchers);
     if (!jobTestOf(byTemplate)(job)) return false;
     return [byTemplate, { ...all, values: ['other', one] }].every(
       (query) => !jobTestOf(query)(job) || filterTestOf(query)?.(filterFor([job])) !== false,
     );
   });
-  t.notThrows(() => fc.assert(property, { numRuns: 500 }));
+  await t.notThrowsAsync(fc.assert(property, { numRuns: 500 }));
 });
 
 test('a filter skips nearly all blocks without the value, also if it is inside a record', (t) => {

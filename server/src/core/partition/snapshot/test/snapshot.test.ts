@@ -197,7 +197,7 @@ const loadedWithoutDefaults = withoutDefaults[
 /** Splits an item into its events. */
 function eventsOf(run: Buffer): Buffer[] {
   const events: Buffer[] = [];
-  for (let at = 0; at < run.length; ) {
+  for (let at = 0; at < run.length;) {
     const end = at + 4 + run.readUInt32LE(at);
     events.push(run.subarray(at + 4, end));
     at = end;

@@ -1,5 +1,5 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { noRow, type Row } from '../rows.ts';
 import { SortedRows } from '../sorted-rows.ts';
 
@@ -13,7 +13,7 @@ const runs = fc.record({
   count: fc.integer({ min: 1, max: 700 }),
 });
 
-test('sorted rows have the same contents and distances as a sorted list', (t) => {
+test('sorted rows have the same contents and distances as a sorted list', async (t) => {
   const property = fc.property(fc.array(runs, { maxLength: 12 }), (all) => {
     const sorted = new SortedRows<Row>((row, probe) => row - probe);
     const expected = new Set<Row>();
@@ -34,7 +34,7 @@ test('sorted rows have the same contents and distances as a sorted list', (t) =>
       t.is(found.join(), list.join());
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test('the memory of sorted rows follows their number, also after most were deleted', (t) => {

@@ -65,8 +65,7 @@ export type Identity = SessionOperation | Omit<RequestOperation, 'space'>;
  * A space by name, or by id together with the version of the map that the client got the id from.
  */
 export type SpaceRef =
-  | { readonly name: string }
-  | { readonly id: number; readonly mapEpoch: number };
+  { readonly name: string } | { readonly id: number; readonly mapEpoch: number };
 
 export interface RequestedTuple {
   readonly bytes: Uint8Array;

@@ -1,7 +1,6 @@
 /** Sets and lists definitions, and reads by unique keys. */
 
 import { errorRow, identityOfValue, limits, valueText } from '@tuplet/proto';
-import { groupBy } from '../../../../base/group-by.ts';
 import type { CallId, PartitionId } from '../../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../../base/limits.ts';
 import { contentBytes } from '../../../../core/partition/jobs/describe-tuples.ts';
@@ -144,7 +143,9 @@ export class GetCall extends SearchCall {
     keys: readonly Uint8Array[],
     transaction?: TransactionRead,
   ) {
-    const positions = groupBy(keys.keys(), (at) => space.partitionOfKey(keys[at] as Uint8Array));
+    const positions = Map.groupBy(keys.keys(), (at) =>
+      space.partitionOfKey(keys[at] as Uint8Array),
+    );
     super(ports, number, positions.keys(), transaction);
     this.query = { space: space.id, keys };
     this.#positions = positions;

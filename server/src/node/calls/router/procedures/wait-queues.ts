@@ -1,6 +1,5 @@
 /** Lists the wait queues of a space: first their waiters, and then the supply and the jobs of those that are shown. */
 import type { Template } from '@tuplet/proto';
-import { groupBy } from '../../../../base/group-by.ts';
 import type { PartitionId } from '../../../../base/ids.ts';
 import { templateOf } from '../../../../core/partition/jobs/wait-table.ts';
 import { compareQueues } from '../../../../core/partition-leader/inspection/shared-things.ts';
@@ -87,7 +86,7 @@ function merged(space: RoutedSpace, answers: ReadonlyMap<PartitionId, Inspected>
       found?.queues.map((queue) => ({ partition, queue, found })) ?? [],
   );
   const byQueue = (one: Reported, other: Reported): number => compareQueues(one.queue, other.queue);
-  return [...groupBy(reported, ({ queue }) => queue.template)]
+  return [...Map.groupBy(reported, ({ queue }) => queue.template)]
     .flatMap(([template, copies]) => {
       const target = space.target(fromByteString(template), 'template');
       const owners = isFailure(target) ? [] : target.partitions;

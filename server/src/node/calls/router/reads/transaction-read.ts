@@ -1,7 +1,6 @@
 /** What a get, a read or a count does in addition if it belongs to a transaction (protocol T1). */
 
 import { merge } from '../../../../base/collections.ts';
-import { groupBy } from '../../../../base/group-by.ts';
 import type { CallId, PartitionId, SpaceId, TupleId } from '../../../../base/ids.ts';
 import { neededMax } from '../../../../base/limits.ts';
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
@@ -187,7 +186,7 @@ export function endReads(
   all: readonly ReadId[],
 ): void {
   if (all.length === 0) return;
-  for (const [partition, reads] of groupBy(all, (read) => read.partition))
+  for (const [partition, reads] of Map.groupBy(all, (read) => read.partition))
     if (ports.epochOf(partition) !== undefined)
       ports.send(partition, { kind: 'end-reads', call, space, reads });
 }

@@ -5,7 +5,6 @@
 import { errorRow, manyMax } from '@tuplet/proto';
 import { present } from '../../../../base/assert.ts';
 import { merge } from '../../../../base/collections.ts';
-import { groupBy } from '../../../../base/group-by.ts';
 import type { PartitionId, Sequence, SessionId, TupleId } from '../../../../base/ids.ts';
 import { limits } from '../../../../base/limits.ts';
 import { isFailure } from '../../../../schema/failure.ts';
@@ -206,7 +205,7 @@ export class ProxySession {
 /** Divides items into lists that fit into a request. Those of a take stay together if they can. */
 function inRequests(items: readonly Item[]): Item[][] {
   const lists: Item[][] = [];
-  for (const take of groupBy(items, ({ sequence }) => sequence).values()) {
+  for (const take of Map.groupBy(items, ({ sequence }) => sequence).values()) {
     const last = lists.at(-1);
     if (last !== undefined && last.length + take.length <= manyMax) last.push(...take);
     else for (let at = 0; at < take.length; at += manyMax) lists.push(take.slice(at, at + manyMax));

@@ -1,5 +1,5 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Call } from '../context/call.ts';
 import { type OpenCall, OpenCalls } from '../open-calls.ts';
 
@@ -26,9 +26,9 @@ function open(number: number): Parameters<OpenCalls['add']>[0] {
   };
 }
 
-test('open calls are listed in the order in which they began, in whatever order they end', (t) => {
+test('open calls are listed in the order in which they began, in whatever order they end', async (t) => {
   const ends = fc.array(fc.option(fc.nat(20), { nil: undefined }), { maxLength: 100 });
-  fc.assert(
+  await fc.assert(
     fc.property(ends, (steps) => {
       const calls = new OpenCalls();
       const model = new Set<number>();

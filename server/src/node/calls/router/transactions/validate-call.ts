@@ -1,5 +1,4 @@
 import { merge } from '../../../../base/collections.ts';
-import { groupBy } from '../../../../base/group-by.ts';
 import type { CallId, PartitionId } from '../../../../base/ids.ts';
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
 import type { FromLeader, ToLeader, Validate } from '../../../../schema/gen/coordination.ts';
@@ -30,7 +29,7 @@ export class ValidateCall extends SearchCall {
     asked: Omit<Validate, 'kind' | 'call'>,
     awaited: readonly PartitionId[],
   ) {
-    const reads = groupBy(asked.reads, ({ partition }) => partition);
+    const reads = Map.groupBy(asked.reads, ({ partition }) => partition);
     super(ports, number, [...reads.keys(), ...awaited]);
     this.query = asked;
     this.#reads = reads;

@@ -2,7 +2,6 @@
 
 import { limits } from '@tuplet/proto';
 import { present } from '../../../../base/assert.ts';
-import { groupBy } from '../../../../base/group-by.ts';
 import {
   type Failure,
   identityReused,
@@ -92,7 +91,7 @@ function answerOfShared([ended]: readonly PartOutcome[]): Answer {
 }
 
 function partsOfBatch(placed: readonly PlacedTuple[]): RequestedPart[] {
-  const groups = groupBy(placed.entries(), ([, { partition }]) => partition);
+  const groups = Map.groupBy(placed.entries(), ([, { partition }]) => partition);
   return Array.from(groups, ([partition, its]) => ({
     partition,
     changes: its.map(([position, { tuple }]) => ({ position, action: { kind: 'write', tuple } })),

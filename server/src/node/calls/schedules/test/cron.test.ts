@@ -105,7 +105,7 @@ for (const [zone, days] of Object.entries(changes))
         const fromMs = Date.parse(day) - dayMs;
         const toMs = fromMs + 3 * dayMs;
         const found: number[] = [];
-        for (let ms = fromMs - 1; ; ) {
+        for (let ms = fromMs - 1; ;) {
           ms = nextCronRun(expression, zone, ms) ?? toMs;
           if (ms >= toMs) break;
           found.push(ms);

@@ -7,7 +7,7 @@ const berlin = 'Europe/Berlin';
 /** The next runs of a cron expression, as ISO 8601. */
 function runs(when: string, from: string, count: number): string[] {
   const found: string[] = [];
-  for (let ms = Date.parse(from); found.length < count; ) {
+  for (let ms = Date.parse(from); found.length < count;) {
     ms = nextRunMs(when, berlin, ms, ms);
     found.push(new Date(ms).toISOString().slice(0, 16));
   }

@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
 import { DecodeError, EncodeError } from '@tuplet/proto';
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { GroupId, NodeId, Term } from '../../../../base/ids.ts';
 import { frameBytesMax } from '../../../../base/limits.ts';
 import type { Configuration } from '../../../../core/raft/configuration.ts';
@@ -121,17 +121,17 @@ function encode({ from, to, items }: RaftBatch): Uint8Array {
 }
 
 for (const [name, kind] of kinds) {
-  test(`a message of kind ${name} is decoded unchanged`, (t) => {
+  test(`a message of kind ${name} is decoded unchanged`, async (t) => {
     const property = fc.property(group, messageOf(kind), (id, message) => {
       const value = { from: 1 as NodeId, to: 2 as NodeId, items: [{ group: id, message }] };
       deepStrictEqual(read(encode(value)), value);
     });
-    fc.assert(property, { numRuns: 200 });
+    await fc.assert(property, { numRuns: 200 });
     t.pass();
   });
 }
 
-test('the protobufjs runtime reads our encoding, and writes the same bytes', (t) => {
+test('the protobufjs runtime reads our encoding, and writes the same bytes', async (t) => {
   const property = fc.property(batch, (value) => {
     const ours = encode(value);
     const said = runtime.deserialize(Buffer.from(ours));
@@ -140,7 +140,7 @@ test('the protobufjs runtime reads our encoding, and writes the same bytes', (t)
     deepStrictEqual(said.messages?.length ?? 0, value.items.length);
     deepStrictEqual(read(ours), value);
   });
-  fc.assert(property, { numRuns: 700 });
+  await fc.assert(property, { numRuns: 700 });
   t.pass();
 });
 
@@ -236,7 +236,7 @@ test('each kind has the name given in raft.proto', (t) => {
   }
 });
 
-test('a truncated batch is rejected, or has fewer messages', (t) => {
+test('a truncated batch is rejected, or has fewer messages', async (t) => {
   const property = fc.property(
     batch,
     fc.double({ min: 0, max: 0.999, noNaN: true }),
@@ -255,11 +255,11 @@ test('a truncated batch is rejected, or has fewer messages', (t) => {
       deepStrictEqual(found.items.length < value.items.length, true);
     },
   );
-  fc.assert(property, { numRuns: 400 });
+  await fc.assert(property, { numRuns: 400 });
   t.pass();
 });
 
-test('modified bytes are rejected, or decode to another valid batch', (t) => {
+test('modified bytes are rejected, or decode to another valid batch', async (t) => {
   const property = fc.property(
     batch,
     fc.nat(),
@@ -279,7 +279,7 @@ test('modified bytes are rejected, or decode to another valid batch', (t) => {
       deepStrictEqual(read(encode(found)), found);
     },
   );
-  fc.assert(property, { numRuns: 1_000 });
+  await fc.assert(property, { numRuns: 1_000 });
   t.pass();
 });
 

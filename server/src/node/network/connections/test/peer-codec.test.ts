@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
 import { DecodeError } from '@tuplet/proto';
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { dataFormat } from '../../../../base/format-error.ts';
 import type { NodeId } from '../../../../base/ids.ts';
 import { heartbeatMsMax } from '../../../../base/limits.ts';
@@ -97,8 +97,8 @@ function isOfContract(name: string, ours: Buffer): object {
   return message;
 }
 
-test('hello messages are decoded unchanged, and follow the contract', (t) => {
-  fc.assert(
+test('hello messages are decoded unchanged, and follow the contract', async (t) => {
+  await fc.assert(
     fc.property(laneHello, anyWelcome, (hello, answer) => {
       const first = encodeHello(hello);
       deepStrictEqual(decodeHello(first), hello);
@@ -128,8 +128,8 @@ test('hello messages are decoded unchanged, and follow the contract', (t) => {
   });
 });
 
-test('frames are decoded unchanged, and follow the contract', (t) => {
-  fc.assert(
+test('frames are decoded unchanged, and follow the contract', async (t) => {
+  await fc.assert(
     fc.property(fc.array(bytes, { maxLength: 5 }), (frames) => {
       const message = writeFrames(frames);
       deepStrictEqual(
@@ -144,13 +144,13 @@ test('frames are decoded unchanged, and follow the contract', (t) => {
 
 const absent = { hello: undefined, header: undefined, piece: undefined, totalBytes: undefined };
 
-test('parts of a snapshot are decoded unchanged, and follow the contract', (t) => {
+test('parts of a snapshot are decoded unchanged, and follow the contract', async (t) => {
   const part: fc.Arbitrary<SendSnapshotRequest> = fc.oneof(
     fc.record({ hello: helloWith(fc.constant(snapshotLane)), header: bytes }, plain),
     fc.record({ piece: bytes }, plain),
     fc.record({ totalBytes: fc.oneof(fc.constant(0), positive) }, plain),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(part, (each) => {
       const ours = encodeBuffer(writeSendSnapshotRequest, each);
       deepStrictEqual(structuredClone(decodeMessage(readSendSnapshotRequest, ours)), {
@@ -164,7 +164,7 @@ test('parts of a snapshot are decoded unchanged, and follow the contract', (t) =
   t.throws(() => decodeMessage(readSendSnapshotRequest, empty), { instanceOf: DecodeError });
 });
 
-test('foreign bytes are rejected, and cause only errors of the codec', (t) => {
+test('foreign bytes are rejected, and cause only errors of the codec', async (t) => {
   const reads = [
     decodeHello,
     decodeWelcome,
@@ -178,7 +178,7 @@ test('foreign bytes are rejected, and cause only errors of the codec', (t) => {
       if (!(error instanceof DecodeError)) throw error;
     }
   };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (some) => {
       for (const read of reads) codec(() => read(some));
     }),

@@ -145,7 +145,7 @@ export class Members<G extends Pick<DrivenGroup, keyof DrivenGroup>> {
 
   /** Runs turns and delivers messages until there is nothing left to do. */
   exchange(): void {
-    for (let again = true; again; ) {
+    for (let again = true; again;) {
       again = false;
       for (const member of this.all) {
         if (member.hasWork) again = true;

@@ -1,5 +1,5 @@
 import test from 'ava';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { TimestampMs } from '../../../../base/ids.ts';
 import { TimestampClock } from '../timestamp-clock.ts';
 
@@ -18,8 +18,8 @@ test('timestamps start at the larger of the last timestamp and the wall clock (�
   t.is(ahead.timestampMs(10.5) as number, 6_000);
 });
 
-test('timestamps advance with monotonic time, are integers, and never decrease (§4: time) [4.24]', (t) => {
-  fc.assert(
+test('timestamps advance with monotonic time, are integers, and never decrease (§4: time) [4.24]', async (t) => {
+  await fc.assert(
     fc.property(
       fc.integer({ min: 0, max: 2 ** 45 }),
       fc.double({ min: 0, max: 2 ** 45, noNaN: true }),
