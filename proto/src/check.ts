@@ -3,6 +3,7 @@
  * canonical form.
  */
 import { byteAt, compareBytes } from './bytes.ts';
+import { checkTupleSize } from './decode.ts';
 import { defaultTupleLimits, limits, type TupleLimits } from './limits.ts';
 import { DecodeError, EncodeError, type Problem } from './problem.ts';
 import { rewriteTuple, rewriteValue } from './rewrite.ts';
@@ -40,14 +41,17 @@ function convert(bytes: Uint8Array, bounds: TupleLimits): TupleBytes | Problem {
 }
 
 /**
- * Returns the canonical bytes of one value (a field of type Value in the contract), or its problem.
+ * Returns the canonical bytes of one value (a field of type Value in the contract), or its problem. Canonical bytes are
+ * returned as they are. A value that is larger than any tuple has the problem TUPLE_TOO_LARGE.
  */
 export function canonicalValue(bytes: Uint8Array): Uint8Array | Problem {
   if (bytes.length <= limits.tupleBytesMax && isCanonicalValue(bytes, 0, bytes.length, 0)) {
     return bytes;
   }
   try {
-    return rewriteValue(bytes);
+    const value = rewriteValue(bytes);
+    checkTupleSize(value.length, limits);
+    return value;
   } catch (error) {
     return problemOf(error);
   }

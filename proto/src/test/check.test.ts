@@ -7,6 +7,7 @@ import {
   decodeTuple,
   EncodeError,
   encodeTuple,
+  encodeValue,
   Float,
   isProblem,
   limits,
@@ -259,6 +260,8 @@ test('single values follow the same rules', (t) => {
   t.deepEqual(canonicalValue(hex('188200')), hex('1802'));
   t.deepEqual(canonicalValue(hex('1802')), hex('1802'));
   t.like(canonicalValue(hex('')), { reason: 'VALUE_INVALID' });
+  const huge = encodeValue('x'.repeat(limits.tupleBytesMax));
+  t.like(canonicalValue(huge), { reason: 'TUPLE_TOO_LARGE' });
 });
 
 test('a JavaScript value that cannot be stored is rejected with its position', (t) => {
