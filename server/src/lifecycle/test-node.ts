@@ -98,6 +98,8 @@ async function advance(
       renewedMs = nowMs;
       for (const client of clients) renewSessions(client);
       await clock.quiet();
+      // Another call can have moved the clock meanwhile, and it must never go back.
+      continue;
     }
     const dueInMs = node.dueInMs();
     // Steps are short after a deadline, because its effects can need more ticks and timers.
