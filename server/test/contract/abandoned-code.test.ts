@@ -1,7 +1,7 @@
 /** Code that the SDK abandons ends, and nothing in it is silently ignored (semantics 5.35, 15.11, 15.13). */
 import { type Claim, t as m, metaOf, type Space, Timestamp, TupletError } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
-import { shareNodes, startHouse } from './house.ts';
+import { advanceUntil, shareNodes, startHouse } from './house.ts';
 
 shareNodes();
 
@@ -52,6 +52,28 @@ test('a run that is void ends at its next read, and its catch block has no effec
   t.deepEqual(seen, [1, 1]);
   t.deepEqual(reasons, ['RUN_DISCARDED', 'REQUEST_INVALID']);
   t.is(await space.count(['refund']), 0);
+});
+
+test('a run never takes a tuple twice, although that moves to another partition [15.2, 15.13]', async (t) => {
+  const { space, client, node } = await startHouse(t);
+  const keys = Array.from({ length: 20 }, (_, key) => key);
+  await space.define('seat', { key: 1 });
+  await space.writeMany(keys.map((key) => ['seat', key]));
+  const split = fromOutside(() => client.admin.splitPartition({ space: space.name, tag: 'seat' }));
+  const taken = new Set<number>();
+  const { promise: allTaken, resolve } = Promise.withResolvers<void>();
+  const twice: unknown[] = [];
+  const calls = keys.map((key) =>
+    space.transact(async (tx) => {
+      await tx.take(['seat', key]);
+      if (taken.add(key).size === keys.length) resolve();
+      await allTaken.then(split);
+      const again = await tx.takeIfExists(['seat', key]);
+      if (again !== undefined) twice.push(again);
+    }),
+  );
+  await advanceUntil(node, Promise.all(calls));
+  t.deepEqual(twice, []);
 });
 
 test('a run that loops over an inconsistent state is repeated after its last read [15.3]', async (t) => {

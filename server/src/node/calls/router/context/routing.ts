@@ -212,6 +212,13 @@ export class RoutedSpace {
     return { ...invalid('REQUEST_INVALID', field, message), unknownPartition: partition };
   }
 
+  /** Whether a partition has split since this read. It is then invalid, but the child cannot know that. */
+  hasSplitSince({ partition, leadership }: ReadId): boolean {
+    return this.lineage.splits.some(
+      ({ parent, revision }) => parent === partition && revision >= leadership,
+    );
+  }
+
   /**
    * M6: addresses the reads of partitions that have merged to their heirs. They are no longer valid there, but a
    * repeated commit finds its result.

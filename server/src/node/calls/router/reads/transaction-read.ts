@@ -31,7 +31,7 @@ interface Scope {
 
 const layoutChanged: Failure = {
   reason: 'CONFLICT',
-  message: 'a partition has split or merged since the transaction has flushed its changes',
+  message: 'a partition has split or merged during the transaction',
 };
 
 export class TransactionRead {
@@ -71,6 +71,9 @@ export class TransactionRead {
     if (flushed !== undefined && flushed.layout !== space.layout) return layoutChanged;
     const parts = partsOf(space, transaction);
     if (isFailure(parts)) return parts;
+    // Otherwise the child could return a tuple that the transaction has already taken in the parent.
+    if (parts.some(({ reads: [first] }) => first && space.hasSplitSince(first)))
+      return layoutChanged;
     return new TransactionRead(
       space,
       parts,
