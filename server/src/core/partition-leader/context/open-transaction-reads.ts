@@ -74,6 +74,8 @@ export class OpenRead {
   isClosed = false;
   /** T11: keeps newer calls from changing the answer. Set for a take, and after a conflict. It may have lapsed. */
   reservation: Reservation | undefined;
+  /** With a reservation: the id of its transaction. */
+  transaction = 0;
   /** Number of entries in flight that rely on it. */
   pins = 0;
   /** Set while its transaction waits. It can then no longer commit. */
@@ -117,6 +119,8 @@ export class OpenReads implements RowObserver {
   readonly #byTemplate: WaitingIndex<Listener>;
   /** The takes with a reservation, by the ids of their transactions. */
   readonly #takes = new SetMap<number, OpenRead>();
+  /** The reservations that wait for the next run of their transactions, by the ids of these. */
+  readonly #turns = new SetMap<number, Reservation>();
   readonly #skipped = new Set<OpenRead>();
   /** When each read is forgotten, by its counter. */
   readonly #ends = new DeadlineHeap<number>();
@@ -180,12 +184,34 @@ export class OpenReads implements RowObserver {
     const { age, scope, endMs, owner } = terms;
     const onEnd = (hasLapsed: boolean): void => {
       this.#takes.delete(transaction, read);
+      this.#turns.delete(transaction, reservation);
+      charges.release(reservation);
       terms.onEnd?.(hasLapsed);
     };
-    read.reservation = reservations.add({ space, age, scope, taken, endMs, owner, onEnd });
+    const reservation = reservations.add({ space, age, scope, taken, endMs, owner, onEnd });
+    read.reservation = reservation;
+    read.transaction = transaction;
     if (taken !== undefined) this.#takes.add(transaction, read);
     charges.set(read, chargeOfRead(read, useOf(read)));
-    return read.reservation;
+    return reservation;
+  }
+
+  /**
+   * T11: an older transaction has changed this read, but its reservation stays for the next run. Otherwise the next
+   * transaction would read first, and be overtaken by that run, and so would each one after it.
+   */
+  #keepTurn(read: OpenRead): void {
+    const { reservation } = read;
+    if (!this.#context.reservations.has(reservation) || reservation.taken !== undefined) return;
+    this.#turns.add(read.transaction, reservation);
+    this.#context.charges.set(reservation, chargeOfRead(read, useOf(read)));
+    read.reservation = undefined;
+  }
+
+  /** Call it when a transaction reads again. */
+  endTurns(space: SpaceId, transaction: number): void {
+    for (const reservation of this.#turns.get(transaction))
+      if (reservation.space === space) this.#context.reservations.end(reservation);
   }
 
   /**
@@ -369,8 +395,10 @@ export class OpenReads implements RowObserver {
       if (isEdit || isLacked || (read.hasNewStates && read.onChanged)) changed.add(read);
     }
     for (const read of changed) {
-      if (read.onChanged === undefined && read.pins === 0)
+      if (read.onChanged === undefined && read.pins === 0) {
         this.#context.conflicts.blame(read.counter, row);
+        this.#keepTurn(read);
+      }
       this.#invalidate(read, tuples.idOf(row));
     }
     this.#invalidateSkipped();

@@ -666,6 +666,17 @@ test('T11: a reservation does not delay an older transaction [15.3]', (t) => {
   t.deepEqual(answers(here), ['10 committed']);
 });
 
+test('T11: a transaction that an older one has overtaken is next, and overtakes nobody [15.3]', (t) => {
+  const [here] = newPair();
+  checkOf(here, { age: 20, conflicts: 1 });
+  commit(here, 30, part(here, [setting(30)]));
+  commit(here, 10, part(here, [setting(10)]));
+  const again = checkOf(here, { age: 20, conflicts: 2 });
+  t.deepEqual(answers(here), ['10 committed']);
+  commit(here, 20, part(here, [setting(20)], again));
+  t.deepEqual(answers(here), ['20 committed', '30 committed']);
+});
+
 test('T11: the reservation of a client that hangs lapses after 200 ms [15.3]', (t) => {
   const [here] = newPair();
   const check = checkOf(here, { age: 10, conflicts: 1 });
