@@ -47,7 +47,8 @@ test('a tag with a unique key and a priority is a queue from the start [7.18]', 
 });
 
 test('once a worker has removed a tuple with a unique key, its tag stays a queue [7.18]', async (t) => {
-  const first = await startHouse(t, { partitions: 1 });
+  const options = { partitions: 1, needsOneLayout: 'only the partition of that tuple knows it' };
+  const first = await startHouse(t, options);
   const { space, client } = first;
   await client.admin.dropSpace('jobs');
   await client.admin.createSpace('jobs', { spread: false });
@@ -61,7 +62,7 @@ test('once a worker has removed a tuple with a unique key, its tag stays a queue
   await first.node.close();
   await eventuallyLike(
     t,
-    loadOf(await startHouse(t, { partitions: 1, disk: first.node.disk })),
+    loadOf(await startHouse(t, { ...options, disk: first.node.disk })),
     expected,
   );
 });
