@@ -4,7 +4,7 @@
  */
 
 import type { Http2Session, ServerHttp2Stream } from 'node:http2';
-import type { Socket } from 'node:net';
+import { isIP, type Socket } from 'node:net';
 import type {
   ChannelCredentials,
   experimental,
@@ -23,6 +23,21 @@ function wrapConnect(credentials: ChannelCredentials, wrap: (secure: Connect) =>
     connector.connect = wrap(connector.connect.bind(connector));
     return connector;
   };
+}
+
+/**
+ * Lets TLS credentials connect to an IP address, and returns them. grpc-js would send the address as the server's name,
+ * which Node.js rejects (RFC 6066). The certificate must still contain it.
+ */
+export function allowAddresses(credentials: ChannelCredentials): ChannelCredentials {
+  const create = credentials._createSecureConnector;
+  credentials._createSecureConnector = (...options) => {
+    const connector = create.apply(credentials, options);
+    const tls = (connector as { connectionOptions?: { servername?: string } }).connectionOptions;
+    if (isIP(tls?.servername ?? '') !== 0) delete tls?.servername;
+    return connector;
+  };
+  return credentials;
 }
 
 /** Calls `connected` with each socket that a channel with these credentials opens, before TLS. */

@@ -50,7 +50,7 @@ export class Dialer {
     const credentials = ChannelCredentials.createFromSecureContext(secureContext, {
       checkServerIdentity: (_host, certificate) => checkServerIdentity(name, certificate),
     });
-    // TLS does not allow an IP address here, and Node.js would print a warning.
+    // TLS does not allow an IP address here.
     const requested = isIP(name) === 0 ? name : 'ip-address.invalid';
     const options = { 'grpc.ssl_target_name_override': requested };
     return this.#client(address, credentials, options);

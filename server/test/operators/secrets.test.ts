@@ -8,6 +8,7 @@ import { credentials, type ServiceError } from '@grpc/grpc-js';
 import { type Client, Timestamp } from '@tuplet/client';
 import { createToken, type Role } from '@tuplet/client/admin';
 import type * as contract from '@tuplet/proto/contract';
+import { allowAddresses } from '@tuplet/proto/grpc-internals';
 import test from 'ava';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { Heard } from '../cluster/heard.ts';
@@ -164,7 +165,11 @@ test('10,000 lines of the debug log contain no token and no key, valid or not', 
     const own =
       files === undefined ? [] : [files.key, files.certificate].map((f) => readFileSync(f));
     const address = server.address.replace('127.0.0.1', 'localhost');
-    const client = new BareClient(address, token, credentials.createSsl(tls.ca, ...own));
+    const client = new BareClient(
+      address,
+      token,
+      allowAddresses(credentials.createSsl(tls.ca, ...own)),
+    );
     t.teardown(() => client.close());
     return client;
   };

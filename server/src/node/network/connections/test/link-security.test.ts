@@ -1,4 +1,5 @@
 import { Channel, ChannelCredentials, status } from '@grpc/grpc-js';
+import { allowAddresses } from '@tuplet/proto/grpc-internals';
 import test from 'ava';
 import { Authority } from '../../../../../test/transport/authority.ts';
 import { nodeId, pair, TestNode } from '../../../../../test/transport/links.ts';
@@ -102,7 +103,10 @@ test('a peer without a certificate or without TLS is rejected', async (t) => {
   a.know(b);
   b.know(a);
   for (const [shown, told] of [
-    [ChannelCredentials.createSsl(current.authority), 'stranger: it shows no certificate'],
+    [
+      allowAddresses(ChannelCredentials.createSsl(current.authority)),
+      'stranger: it shows no certificate',
+    ],
     [ChannelCredentials.createInsecure(), 'stranger: it does not use TLS'],
   ] as const) {
     const channel = new Channel(a.address, shown, {});
