@@ -136,7 +136,8 @@ test.serial(
     });
     const node = await startNode({ disk: new MemoryDisk(), listen: '127.0.0.1:0', partitions: 1 });
     await node.close();
-    t.deepEqual(read, []);
+    // The assertion itself loads modules.
+    t.deepEqual([...read], []);
   },
 );
 

@@ -418,6 +418,7 @@ test('a leader does not search while other replicas may have applied more (I5)',
 
 test('a parent writes no snapshot until the map has its child [6.17]', (t) => {
   const { group } = new Fixture();
+  group.state.pass(1 as LogIndex);
   t.true(group.canSnapshot);
   const split = { parent: partition, child: 2 as PartitionId, cut: { slot: 9 as Slot } };
   const index = 1 as LogIndex;
@@ -427,6 +428,8 @@ test('a parent writes no snapshot until the map has its child [6.17]', (t) => {
 
 test('a parent writes no snapshot until its node has stored the child [6.17]', (t) => {
   const { group } = new Fixture();
+  group.state.pass(1 as LogIndex);
+  t.true(group.canSnapshot);
   group.unstoredChildren = 1;
   t.false(group.canSnapshot);
 });
