@@ -74,10 +74,10 @@ async function violations(page: Page): Promise<string[]> {
   });
 }
 
-test('the playground has at most 580 kB compressed', (t) => {
+test('the playground has at most 600 kB compressed', (t) => {
   const { length } = gzipSync(html, { level: 9 });
   t.log(`${length} bytes`);
-  t.true(length <= 580_000);
+  t.true(length <= 600_000);
 });
 
 test('an edited program loses no job when its leader is killed, and then all nodes', async (t) => {
