@@ -159,11 +159,7 @@ const projects = {
   },
   'TypeScript, CommonJS': {
     'package.json': '{}',
-    'tsconfig.json': compiler({
-      module: 'commonjs',
-      moduleResolution: 'node10',
-      esModuleInterop: true,
-    }),
+    'tsconfig.json': compiler({ module: 'commonjs' }),
     'main.ts': typed,
     run: [[tsc], ['node', 'main.js']],
   },
@@ -175,7 +171,7 @@ const projects = {
   },
   'Declarations, CommonJS': {
     'package.json': '{}',
-    ...declaring({ module: 'commonjs', moduleResolution: 'node10', esModuleInterop: true }),
+    ...declaring({ module: 'commonjs', esModuleInterop: true }),
   },
   'Declarations, ES modules': {
     'package.json': '{ "type": "module" }',

@@ -109,7 +109,7 @@ export const quickSetups = {
     'main.mts': read('projects/schemas.mts'),
     run: [
       install('zod', 'valibot', 'arktype', 'typescript@7.1.2', '@types/node@26'),
-      'npx tsc --strict --skipLibCheck --module nodenext --target es2022 main.mts',
+      'npx tsc --strict --skipLibCheck --types node --module nodenext --target es2022 main.mts',
       twice('node main.mjs'),
     ],
   },

@@ -8,7 +8,7 @@ import {
   realpathSync,
   writeFileSync,
 } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 
 const containerfile = `FROM scratch
 COPY . /
@@ -28,13 +28,16 @@ function librariesOf(program: string): string[] {
 export function writeBaseImage(folder: string): void {
   const copy = (from: string, to = from): void => {
     mkdirSync(dirname(join(folder, to)), { recursive: true });
-    // Node.js 24 refuses to copy a symbolic link over a file, even with `dereference`.
+    // Node.js refuses to copy a symbolic link over a file, even with `dereference`.
     cpSync(realpathSync(from), join(folder, to), { recursive: true, dereference: true });
   };
   copy(process.execPath, '/usr/bin/node');
   // Native packages need more of libc than Node.js does.
   const libc = run('dpkg', ['-L', 'libc6']).match(/^.*\.so\.\d+$/gm) ?? [];
   for (const library of [...libc, ...librariesOf(process.execPath)]) copy(library);
+  // The image lacks this machine's list of folders with libraries.
+  for (const library of librariesOf(process.execPath))
+    copy(library, `/usr/lib/${basename(library)}`);
   const npm = dirname(dirname(realpathSync(run('which', ['npm']).trim())));
   copy(npm, '/usr/lib/npm');
   copy(run('which', ['busybox']).trim(), '/bin/busybox');
