@@ -23,7 +23,10 @@ def server(command: Sequence[str | Path] = ("tuplet",)) -> Iterator[str]:
         options = ["serve", "--listen=127.0.0.1:0", "--partitions=4", "--spread-keys"]
         options.append(f"--data={folder}/data")
         with log.open("w") as out:
-            process = subprocess.Popen([program, *command[1:], *options], stdout=out, stderr=out)
+            # Node.js would make the input that it shares with this process non-blocking.
+            process = subprocess.Popen(
+                [program, *command[1:], *options], stdin=subprocess.DEVNULL, stdout=out, stderr=out
+            )
         try:
             while not (serving := re.search(r"serving .*?(127\.0\.0\.1:\d+)\D", log.read_text())):
                 if process.poll() is not None or time.monotonic() > end:
