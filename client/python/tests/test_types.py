@@ -15,7 +15,7 @@ PROGRAM = "tests/typed_program.py"
 def test_a_checker_finds_the_mistakes_of_a_program_and_no_others(checker, tmp_path):
     options = {
         "mypy": ["--strict", f"--cache-dir={tmp_path}"],
-        "pyright": [f"--pythonpath={sys.executable}", "--pythonversion=3.10"],
+        "pyright": [f"--pythonpath={sys.executable}"],
     }
     command = [sys.executable, "-m", checker, *options[checker], "tuplet", PROGRAM]
     run = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True)

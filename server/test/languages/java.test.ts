@@ -79,11 +79,16 @@ function classOf(code: string): string {
 
 const artifacts = { client: 'tuplet-client', spring: 'tuplet-spring-boot-starter' };
 
-/** The jar of a module, what it depends on, and the programs. An archive needs the jars first. */
-function classPath(module: keyof typeof artifacts): string {
+/** The jar of a module, and what it depends on. */
+function jarsOf(module: keyof typeof artifacts): string {
   const target = join(project, module, 'target');
   const jar = join(target, `${artifacts[module]}-${version}.jar`);
-  return [jar, readFileSync(join(target, 'classpath'), 'utf8'), compiled].join(delimiter);
+  return [jar, readFileSync(join(target, 'classpath'), 'utf8')].join(delimiter);
+}
+
+/** These jars, and the programs. An archive needs the jars first, and cannot be made with a folder. */
+function classPath(module: keyof typeof artifacts): string {
+  return [jarsOf(module), compiled].join(delimiter);
 }
 
 function java(...args: readonly string[]): string[] {
@@ -131,8 +136,11 @@ test.serial('the programs in Java and Clojure print what their page shows', asyn
   for (const { language, code, output } of shown.reverse()) {
     const program = `(do ${code.replace('"tuplet://localhost:7447"', '')})`;
     const clojure = [...archiving, 'clojure.main', '-e', compile, '-e', program];
-    const args = language === 'java' ? [classOf(code)] : clojure;
-    t.is(await outputOf(t, java(...args), url), output ?? '');
+    const command =
+      language === 'java'
+        ? java(classOf(code))
+        : ['java', ...quick, '-cp', jarsOf('client'), ...clojure];
+    t.is(await outputOf(t, command, url), output ?? '');
   }
 });
 
