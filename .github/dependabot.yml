@@ -20,7 +20,7 @@ updates:
     groups:
       maven: { update-types: [minor, patch] }
   - package-ecosystem: github-actions
-    directories: [/]
+    directories: [/, /.github/actions/languages]
     schedule: { interval: monthly }
     groups:
       github-actions: { patterns: ["*"] }

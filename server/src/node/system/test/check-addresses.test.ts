@@ -12,7 +12,7 @@ test.serial('a client that connects during the check is disconnected', async (t)
   const slowLookup = (host: string, ...others: readonly unknown[]): void => {
     const done = others.at(-1) as (error: null, ...found: unknown[]) => void;
     const address = '127.0.0.1';
-    // Node.js 24 asks for all addresses.
+    // Node.js asks for all addresses.
     const found = (): void =>
       others.length === 1 ? done(null, address, 4) : done(null, [{ address, family: 4 }]);
     if (host !== 'slow') found();
