@@ -110,8 +110,8 @@ export const shopMutants: readonly Mutant[] = [
   one(
     'a new stream does not return the jobs that never arrived',
     'server/dist/src/node/calls/router/sessions/proxy-session.js',
-    '{ lowWatermark: lastSequence, partition }',
-    '{ partition }',
+    'lowWatermark: lastSequence, partition }',
+    'partition }',
   ),
   one('resumed jobs share one slot', `${workers}/worker.js`, 'job.batchId || job', '0'),
   one(

@@ -1,7 +1,7 @@
 /** Encodes and decodes the checks and places of transactions. Clients only pass them on. */
 
 import { manyMax, numberOf, type Value } from '@tuplet/proto';
-import { flatMap } from '../../base/collections.ts';
+import { flatMap } from '../../base/flat-map.ts';
 import { keptNeedsMax } from '../../base/limits.ts';
 import { decodeMessage, encodeMessage } from '../../base/wire-fields.ts';
 import { allNeeds } from '../../core/partition/jobs/wait-table.ts';

@@ -3,7 +3,6 @@
 import { limits } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import type { TupleState } from '@tuplet/proto/contract';
-import { merge } from '../../base/collections.ts';
 import { resultsMax } from '../../base/limits.ts';
 import type {
   Identity,
@@ -209,7 +208,7 @@ function putOf(message: contract.Put, at: string, trace: string | undefined): Re
   const put = tupleOf(tuple, lease, delay, `${at}.`, trace);
   const delayMs = Math.min(put.delayMs ?? 0, delayMsMax ?? Infinity) || undefined;
   const [restarts, removesLease] = [delay !== null, removeLease || undefined];
-  return { kind: 'put', tuple: merge(put, { delayMs }), restarts, delayMsMax, removesLease };
+  return { kind: 'put', tuple: { ...put, delayMs }, restarts, delayMsMax, removesLease };
 }
 
 function fieldValuesOf(fields: readonly contract.FieldValue[], path: string): FieldValue[] {

@@ -1,7 +1,6 @@
 /** Rejects calls when a session, a partition or the memory has reached its limits. */
 
 import type { CallUse } from '../../../base/call-memory.ts';
-import { merge } from '../../../base/collections.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Mutate, Take } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
@@ -143,7 +142,7 @@ export function rejectionOfChange(
   if (change.kind === 'write') {
     const growth = growthOfWrites(space, change.tuples);
     const isShared = change.sharedCount !== undefined;
-    rejection ??= rejectionOfGrowth(context, isShared ? merge(growth, { isShared }) : growth);
+    rejection ??= rejectionOfGrowth(context, isShared ? { ...growth, isShared } : growth);
   }
   if (change.kind === 'commit' && change.parts.length > 1)
     rejection ??= rejectionOfGrowth(context, growthOfParts(change));
@@ -161,12 +160,11 @@ export function rejectionOfGrowth(
   growth: Growth,
   freed?: Pick<Growth, 'tuples' | 'bytes'>,
 ): RequestRejection | undefined {
-  const net =
-    freed &&
-    merge(growth, {
-      tuples: growth.tuples - freed.tuples,
-      bytes: growth.bytes - freed.bytes,
-    });
+  const net = freed && {
+    ...growth,
+    tuples: growth.tuples - freed.tuples,
+    bytes: growth.bytes - freed.bytes,
+  };
   return lackOfRoomFor(context, growth) ?? context.ports.overQuota(net ?? growth);
 }
 

@@ -1,7 +1,7 @@
 /** Keeps a merge from bringing back definitions that the child has removed and then forgotten (protocol M3). */
 
 import { identityOfValue, type Value } from '@tuplet/proto';
-import { flatMap } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import type { Closed, DefineCommand } from '../../../schema/gen/log.ts';

@@ -1,6 +1,6 @@
 /** How much a change adds to a space, for quotas and full nodes (semantics 10.4, 10.10). */
 
-import { flatMap, merge } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { depthMax, tupleOverheadBytes } from '../../../base/limits.ts';
 import type { CommitChange } from '../../../schema/gen/coordination.ts';
@@ -64,11 +64,12 @@ export function growthOfParts({ space, parts, isBatch }: CommitChange): Growth {
   const actions = flatMap(parts, ({ changes }) => changes.map(({ action }) => action));
   const tuples = flatMap(actions, (action) => ('tuple' in action ? action.tuple : []));
   const guarded = actions.filter((action) => 'template' in action);
-  return merge(growthOfWrites(space, isBatch ? tuples : []), {
+  return {
+    ...growthOfWrites(space, isBatch ? tuples : []),
     addedBytes: 0,
     writes: tuples.length + guarded.length,
     depth: jobOf(parts) === undefined ? undefined : 0,
-  });
+  };
 }
 
 export function growthOfSettlements(
@@ -159,5 +160,5 @@ export function growthOfEffects(
     if (store.rows.stubBytes(row) > 0)
       growth.fileBytes += store.rows.size(row) - store.rows.stubBytes(row);
   }
-  return effects[0]?.contents?.original === undefined ? growth : merge(growth, { isCopy: true });
+  return effects[0]?.contents?.original === undefined ? growth : { ...growth, isCopy: true };
 }

@@ -1,6 +1,5 @@
 import { assert } from '../../../base/assert.ts';
 import { Charges } from '../../../base/call-memory.ts';
-import { merge } from '../../../base/collections.ts';
 import type { CallId, LogIndex, PartitionId, RouterId, Term, TupleId } from '../../../base/ids.ts';
 import { agesPerMs, type StateLimits } from '../../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
@@ -299,6 +298,6 @@ export class LeaderContext implements LeaderBasics {
         return { kind: 'done', call, partition, epoch };
       default:
     }
-    return merge(answer, { call, partition, epoch });
+    return { ...answer, call, partition, epoch };
   }
 }

@@ -1,7 +1,7 @@
 /** Remembers which tuples a leader has recently worked on, and which of them commit together. A split follows that. */
 
 import { FieldOffsets, fieldPaths, type Meter } from '@tuplet/proto';
-import { flatMap } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { Slot, SpaceId } from '../../../base/ids.ts';
 import { tagBytesMax } from '../../../base/limits.ts';
 import type { NewTuple } from '../../../schema/gen/log.ts';

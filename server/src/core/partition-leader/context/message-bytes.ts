@@ -2,7 +2,7 @@
 
 import type { Template } from '@tuplet/proto';
 import type { CallUse, Charge } from '../../../base/call-memory.ts';
-import { flatMap } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import { noSpace, type SpaceId } from '../../../base/ids.ts';
 import { listedBytesMax } from '../../../base/limits.ts';
 import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';

@@ -5,8 +5,8 @@
 
 import { FieldOffsets, hash32, type Template } from '@tuplet/proto';
 import type { CallUse, Charge } from '../../../base/call-memory.ts';
-import { flatMap, merge } from '../../../base/collections.ts';
 import { DeadlineHeap } from '../../../base/deadline-heap.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
@@ -63,7 +63,7 @@ export interface ReadSet extends Scope {
   readonly hasStates?: boolean;
 }
 
-export const noReadSet: ReadSet = merge(noScope, { absent: [] });
+export const noReadSet: ReadSet = { ...noScope, absent: [] };
 
 export class OpenRead {
   readonly space: SpaceId;

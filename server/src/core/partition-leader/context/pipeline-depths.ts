@@ -4,7 +4,6 @@
  * count (Merlin and Schweitzer 1980).
  */
 import { FieldOffsets, reservedTagOf, scheduleTag } from '@tuplet/proto';
-import { merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { depthMax } from '../../../base/limits.ts';
 import type { RequestedPart } from '../../../schema/gen/coordination.ts';
@@ -74,7 +73,7 @@ export function withDepths(
   return changes.map((change) => {
     const { action, position } = change;
     if (!('tuple' in action) || isSchedule(action.tuple.bytes)) return change;
-    return { position, action: merge(action, { tuple: merge(action.tuple, { depth }) }) };
+    return { position, action: { ...action, tuple: { ...action.tuple, depth } } };
   });
 }
 

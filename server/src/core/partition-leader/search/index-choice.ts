@@ -1,6 +1,5 @@
 /** Chooses indexes for one search, and charges the work that it wastes to those that are missing. */
 import type { FieldPath } from '@tuplet/proto';
-import { merge } from '../../../base/collections.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { TupleIndex } from '../../partition/store/tuple-index.ts';
 import { rowBytes } from './comparison-costs.ts';
@@ -36,7 +35,7 @@ export class IndexChoice {
     const own = this.#indexes.of(this.#space);
     const index =
       this.#use(own.find(shape)) ??
-      (shape.tag && this.#useIfBuilt(own.find(merge(shape, { tag: undefined }))));
+      (shape.tag && this.#useIfBuilt(own.find({ ...shape, tag: undefined })));
     if (index !== undefined) return index;
     if (!this.#missing.some((each) => serves(each, shape) && serves(shape, each)))
       this.#missing.push(shape);

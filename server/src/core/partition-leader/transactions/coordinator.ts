@@ -9,7 +9,7 @@
  * If room is limited and its job is in another partition, an attempt that only asks for its depth comes first (T15).
  */
 
-import { flatMap, merge } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { PartitionId } from '../../../base/ids.ts';
 import { agesPerMs } from '../../../base/limits.ts';
 import type {
@@ -123,7 +123,7 @@ export class Coordinator {
 
   begin(sent: SentChange, asked: CommitChange): void {
     const change = sent.failure
-      ? merge(asked, { parts: asked.parts.map((part) => merge(part, { changes: [] })) })
+      ? { ...asked, parts: asked.parts.map((part) => ({ ...part, changes: [] })) }
       : numberWrites(this.#context, withoutOtherHolders(this.#context, asked));
     const { space, parts } = change;
     // The low digits keep the order of commits that were wounded in the same ms.
@@ -223,13 +223,13 @@ export class Coordinator {
 
   #prepareOwn(attempt: Attempt): void {
     const { changes, reads } = attempt.own;
-    attempt.own = merge(attempt.own, { changes: [], reads: [] });
+    attempt.own = { ...attempt.own, changes: [], reads: [] };
     this.#ask(attempt, [{ partition: this.#context.partition, changes, reads }]);
   }
 
   /** T15: an attempt that only asks for the depth of its job, and prepares nothing. */
   #askDepth(earlier: Attempt): void {
-    const attempt = merge(earlier, { prepared: undefined, open: new Map(), canAskDepth: false });
+    const attempt = { ...earlier, prepared: undefined, open: new Map(), canAskDepth: false };
     const job = jobOf(attempt.change.parts);
     const holders = attempt.change.parts.slice(1).filter((part) => jobOf([part]) === job);
     if (holders.length === 0) this.#retryAtDepth(attempt, 0);
@@ -238,7 +238,7 @@ export class Coordinator {
 
   #retryAtDepth({ sent, prepared }: Attempt, jobDepth: number): void {
     this.#open.delete(prepared?.attempt.counter ?? 0);
-    this.#changes.retry(merge(sent, { jobDepth }));
+    this.#changes.retry({ ...sent, jobDepth });
   }
 
   #ask(
@@ -363,7 +363,7 @@ export class Coordinator {
     const misses = Map.groupBy(missing, (position) => position);
     for (const { position, action } of flatMap(change.parts, ({ changes }) => changes))
       if (action.kind === 'claim' && misses.get(position)?.length === action.holders)
-        return merge(rejected('claim-ended'), { position });
+        return { ...rejected('claim-ended'), position };
     return undefined;
   }
 
@@ -389,9 +389,7 @@ export class Coordinator {
     const { state, ports } = this.#context;
     const growth = growthOfEffects(state, footprint, own.depth);
     const [tuples, bytes] = [growth.tuples + net.tuples, growth.bytes + net.bytes];
-    return ports.overQuota(
-      merge(growth, { tuples, bytes, writes: 1, isPart: true, isAdmitted: true }),
-    );
+    return ports.overQuota({ ...growth, tuples, bytes, writes: 1, isPart: true, isAdmitted: true });
   }
 
   #refuse(
@@ -417,7 +415,7 @@ export class Coordinator {
     } else if (verdict.kind === 'moved') this.#changes.answer(sent, verdict);
     else
       this.#changes.awaitHolder(
-        merge(sent, { busyIn: from }),
+        { ...sent, busyIn: from },
         verdict.tuple,
         from === this.#context.partition ? undefined : pauseMs,
       );

@@ -1,7 +1,7 @@
 /** Keeps the increments of a commit from passing the waiters of their records (protocol Q3, Q6). */
 
 import { decodeValue, type Meter, type Template } from '@tuplet/proto';
-import { flatMap, merge } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type {
   EarlierIncrement,
@@ -63,16 +63,14 @@ export class Increments {
       if (action.willWait) {
         if (!waiters.isPromised(visitor, row, request)) continue;
         const before = incrementsBefore(action, changes.slice(0, at), this.#context.comparisons);
-        return merge(mustWait(this.#context, space, action, before), { position });
+        return { ...mustWait(this.#context, space, action, before), position };
       }
       // As with `TryAcquire` of a fair semaphore.
       const isStrict = request.demand !== 0n && waitQueue.isStrict(row);
       if (isStrict && waiters.isKeptFrom(visitor, row, request.demand, true))
-        return merge(rejected('no-match'), { position });
+        return { ...rejected('no-match'), position };
       if (!waiters.hasRoom(visitor, row, request))
-        return [...reservations.countedOn(target)].find(
-          aheadOf(merge(visitor, { isQueued: true })),
-        );
+        return [...reservations.countedOn(target)].find(aheadOf({ ...visitor, isQueued: true }));
     }
     return undefined;
   }
@@ -124,7 +122,7 @@ function incrementsBefore(
   const wanted = recordsOf(later);
   return flatMap(changes, ({ action, target, position }) =>
     action.kind === 'increment' && target && mayOverlap(recordsOf(action), wanted, meter)
-      ? merge(incrementOf(target, action), { position })
+      ? { ...incrementOf(target, action), position }
       : [],
   );
 }

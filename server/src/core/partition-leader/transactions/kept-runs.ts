@@ -1,6 +1,5 @@
 /** Keeps the runs of long transactions, so that each read brings only what is new (protocol T13). */
 import { limits } from '@tuplet/proto';
-import { merge } from '../../../base/collections.ts';
 import type { RouterId, SpaceId } from '../../../base/ids.ts';
 import { decodeMessage, encodeMessage } from '../../../base/wire-fields.ts';
 import type { Flush, Reading } from '../../../schema/gen/coordination.ts';
@@ -43,15 +42,13 @@ export class KeptRuns {
   flush(from: RouterId, { call, space, transaction }: Flush): void {
     const { openReads } = this.#context;
     const flushed = transaction.flushed ?? openReads.idOf(this.#open(space, transaction));
-    const run = this.planRun(space, merge(transaction, { flushed }));
+    const run = this.planRun(space, { ...transaction, flushed });
     const rejection = run instanceof PlannedRun ? run.hasConflict && conflict : run;
     if (rejection && transaction.flushed === undefined) openReads.closeAll(space, [flushed]);
     this.#context.answer(
       from,
       call,
-      rejection
-        ? merge(rejection, { kind: 'rejected' })
-        : { kind: 'found', tuples: [], read: flushed },
+      rejection ? { ...rejection, kind: 'rejected' } : { kind: 'found', tuples: [], read: flushed },
     );
   }
 

@@ -1,5 +1,4 @@
 /** A claim from before a split can be in several partitions, so its commit names it in each of them (protocol Y7). */
-import { merge } from '../../../base/collections.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { CommitChange } from '../../../schema/gen/coordination.ts';
 import type { PartChange } from '../../../schema/gen/log.ts';
@@ -27,11 +26,9 @@ export function withoutOtherHolders(context: LeaderBasics, change: CommitChange)
   const found = positionsOfClaims(context, change.space, own.changes, 'found');
   if (found.size === 0) return change;
   const needed = others
-    .map((part) =>
-      merge(part, { changes: part.changes.filter((each) => !found.has(each.position)) }),
-    )
+    .map((part) => ({ ...part, changes: part.changes.filter((each) => !found.has(each.position)) }))
     .filter(({ changes, reads }) => changes.length + reads.length > 0);
-  return merge(change, { parts: [own, ...needed] });
+  return { ...change, parts: [own, ...needed] };
 }
 
 /** The positions of the claims that are found or missing here. Considers only claims that a split may have moved. */

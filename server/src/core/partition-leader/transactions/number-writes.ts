@@ -1,5 +1,4 @@
 /** Keeps the order of the tuples that one commit writes to several partitions (protocol M7). */
-import { merge } from '../../../base/collections.ts';
 import type { CommitChange } from '../../../schema/gen/coordination.ts';
 import type { PartChange } from '../../../schema/gen/log.ts';
 import { counterAt } from '../../partition/tuples/write.ts';
@@ -22,11 +21,12 @@ export function numberWrites({ state, ports }: LeaderBasics, change: CommitChang
     const { slot, bytes, leaseMs, delayMs, schedule, trace, original } = action.tuple;
     const counter = first + position;
     const tuple = { slot, bytes, leaseMs, delayMs, schedule, trace, original, counter };
-    return { position, action: merge(action, { tuple }) };
+    return { position, action: { ...action, tuple } };
   };
-  return merge(change, {
-    parts: parts.map((part) => merge(part, { changes: part.changes.map(numbered) })),
-  });
+  return {
+    ...change,
+    parts: parts.map((part) => ({ ...part, changes: part.changes.map(numbered) })),
+  };
 }
 
 function isWrite({ action }: PartChange): boolean {

@@ -3,7 +3,7 @@
  * changes are possible, and nothing is in its way (protocol T2, T4, T10, T11).
  */
 
-import { flatMap, merge } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { RequestedPart, Verdict } from '../../../schema/gen/coordination.ts';
 import type {
@@ -219,7 +219,7 @@ export class PartPreparer {
     footprint: Footprint,
   ): RequestRejection | undefined {
     const growth = growthOfEffects(this.#context.state, footprint, depth);
-    return rejectionOfGrowth(this.#context, merge(growth, { isPart }), freed);
+    return rejectionOfGrowth(this.#context, { ...growth, isPart }, freed);
   }
 
   conflict({ space, reads }: Pick<PartRequest, 'space' | 'reads'>): {

@@ -3,7 +3,7 @@
  * T10).
  */
 
-import { flatMap, merge } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import type { Prepare, Prepared, Verdict } from '../../../schema/gen/coordination.ts';
 import type { AttemptId, Intent } from '../../../schema/gen/log.ts';
@@ -88,7 +88,7 @@ export class Participant {
     if (state.family.layout > layout)
       this.#send({ kind: 'moved', layout: state.family.layout }, message);
     else if (this.isPaused) this.#send({ kind: 'splitting' }, message);
-    else if (rejection !== undefined) this.#send(merge(rejection, { kind: 'rejected' }), message);
+    else if (rejection !== undefined) this.#send({ ...rejection, kind: 'rejected' }, message);
     else if (message.asksDepth)
       this.#send({ kind: 'depth', depth: depthOfJob(state, jobOf([part])) ?? 0 }, message);
     else {
@@ -186,7 +186,7 @@ export class Participant {
       ready.part;
     const templates = [...checks.templates, lock];
     request.templateCount = templates.length;
-    return merge(ready, { part: merge(ready.part, { checks: merge(checks, { templates }) }) });
+    return { ...ready, part: { ...ready.part, checks: { ...checks, templates } } };
   }
 
   /** Whether the part has not waited, and the partition has no other work except the end of earlier intents. */

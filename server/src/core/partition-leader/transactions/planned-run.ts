@@ -3,7 +3,7 @@
  * see, and the next read continues with that plan unless its tuples have changed (protocol T13).
  */
 import type { Template } from '@tuplet/proto';
-import { flatMap, merge } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Reading } from '../../../schema/gen/coordination.ts';
 import type { PartChange } from '../../../schema/gen/log.ts';
@@ -197,12 +197,13 @@ export class PlannedRun {
     for (const { position } of drafts) subjects.push(this.#subjectOfDraft(position));
     for (const change of changes) partial.changes.push(change);
     partial.end = Math.max(partial.end, last.position + 1);
-    const set = merge(noReadSet, {
+    const set = {
+      ...noReadSet,
       tuples: flatMap(drafts, ({ tuple }) => tuple ?? []),
       // Each change has at most one new key.
       absentHashes: new Set(plan.changedKeys.slice(-changes.length)),
       templates: guards,
-    });
+    };
     this.#watches.push(this.#context.openReads.open(this.#space, set));
   }
 

@@ -2,7 +2,7 @@
 
 import { fieldPaths, keyOf, manyMax, type Template } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import { flatMap, merge } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type {
   IncrementAction,
@@ -124,7 +124,7 @@ class Planner {
     for (const each of requested) {
       const { action } = each;
       const invalid = 'template' in action && this.#checkGuard(action);
-      if (invalid) return { kind: 'veto', rejection: merge(invalid, { position: each.position }) };
+      if (invalid) return { kind: 'veto', rejection: { ...invalid, position: each.position } };
       const rival = 'template' in action && this.#intentOnChoice(action);
       if (rival) return { kind: 'locked', intent: rival };
       const change = 'template' in action ? this.#withTarget(plan, each, action) : each;
@@ -235,7 +235,7 @@ class Planner {
     const isFree = (row: Row): boolean =>
       isMatch(row) && (isForRead || reads.length > 0 || isPreferred(row));
     const free = rows.find(isFree);
-    if (free !== undefined) return merge(change, { target: tuples.idOf(free) });
+    if (free !== undefined) return { ...change, target: tuples.idOf(free) };
     // "No match" must be true now, and not only when an earlier search ended.
     const claimed = rows.find(isMatch);
     const hasMore = candidates.isCut && (rows.length < manyMax || claimed === undefined);
@@ -246,10 +246,8 @@ class Planner {
     this.#context.comparisons.add(plan.drafts.length * rowBytes);
     const own = plan.drafts.find((draft) => draft.contents && plan.matches(draft, template));
     if (own !== undefined)
-      return own.tuple
-        ? merge(change, { target: own.tuple })
-        : merge(change, { addedBy: own.position });
-    return claimed === undefined ? undefined : merge(change, { target: tuples.idOf(claimed) });
+      return own.tuple ? { ...change, target: own.tuple } : { ...change, addedBy: own.position };
+    return claimed === undefined ? undefined : { ...change, target: tuples.idOf(claimed) };
   }
 
   /** Undefined if the search needs more turns. The whole plan then begins again. */
@@ -262,9 +260,7 @@ class Planner {
       return draft?.tuple !== state.tuples.idOf(row) || plan.matches(draft, template);
     };
     const query = { space, template, states: untakenStates, max };
-    const search = this.#context.searchFor(
-      plan.drafts.length > 0 ? merge(query, { filter }) : query,
-    );
+    const search = this.#context.searchFor(plan.drafts.length > 0 ? { ...query, filter } : query);
     const keep = (): Candidates => {
       const tuples = search
         .rows()
@@ -298,6 +294,6 @@ class Planner {
       action.kind === 'update'
         ? rejected('no-match')
         : rejectionWithoutMatch(this.#context, space, action, before, plan.drafts);
-    return { kind: 'veto', rejection: merge(rejection, { position }) };
+    return { kind: 'veto', rejection: { ...rejection, position } };
   }
 }

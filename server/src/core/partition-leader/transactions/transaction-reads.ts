@@ -2,7 +2,7 @@
 
 import { FieldOffsets, hash32, keyOf, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
-import { flatMap, merge } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import {
   addedCounter,
   type CallId,
@@ -144,7 +144,7 @@ export class TransactionReads {
       space,
       arrivalMs,
       serial: this.#context.nextSerial(),
-      transaction: isInTurn ? merge(transaction, { conflicts: 1 }) : transaction,
+      transaction: isInTurn ? { ...transaction, conflicts: 1 } : transaction,
       visitor,
       reservation: undefined,
       isOver: false,
@@ -255,7 +255,7 @@ export class TransactionReads {
         this.#fail(call, describeRejection(rejection));
         return;
       }
-      const view = merge(planned, { run, subject });
+      const view = { ...planned, run, subject };
       if (message.kind === 'get') this.#get(call, message, view);
       else if (message.kind === 'count') this.#count(call, message, view);
       else if (transaction.takes) this.#take(call, message.query, view);
@@ -317,7 +317,7 @@ export class TransactionReads {
     // With an order, it must not get a later match instead.
     const filter = (row: Row): boolean =>
       order !== undefined || !canQueue || !this.#isMatch(row, template) || !isPromised(row);
-    this.#search(call, view, merge(query, { states, ...(canQueue && { filter }) }), (search) => {
+    this.#search(call, view, { ...query, states, ...(canQueue && { filter }) }, (search) => {
       const found = this.#first(query, [...search.rows(), ...changedMatches(view, template)]);
       if (canQueue && found.every((seen) => typeof seen === 'number' && isPromised(seen))) {
         const shortage = this.#shortage(query, 0, 0);
@@ -331,7 +331,7 @@ export class TransactionReads {
       const set =
         found.length === max && order === undefined
           ? this.#tuplesOf(found)
-          : merge(matchesIn(template, states, query.failed), { range });
+          : { ...matchesIn(template, states, query.failed), range };
       this.#answer(call, view, set, {
         kind: 'found',
         tuples,
@@ -409,7 +409,7 @@ export class TransactionReads {
     const key =
       procedure === undefined ? undefined : `${call.message.kind} ${callKey(call.from, procedure)}`;
     const kept = key === undefined ? undefined : pausedSearches.get(key);
-    const search = kept ?? this.#context.searchFor(merge(query, { filter }));
+    const search = kept ?? this.#context.searchFor({ ...query, filter });
     const sliceBytes = limits.searchSliceRows * rowBytes;
     if (kept ? kept.resume(sliceBytes) : search.begin(sliceBytes)) {
       done(search);
@@ -439,7 +439,7 @@ export class TransactionReads {
   /** T8: writers must not wait for a long search. If they change its matches, the next attempt only catches up. */
   #reserveNothing(call: PendingRead): void {
     this.#unreserve(call);
-    call.transaction = merge(call.transaction, { conflicts: 0 });
+    call.transaction = { ...call.transaction, conflicts: 0 };
   }
 
   // Takes
@@ -536,13 +536,14 @@ export class TransactionReads {
       isHeldBack: runnable.length < own.length || this.#mayHoldBack(query),
     };
     const range = isShort ? undefined : this.#rangeOf(query, found);
-    const set = merge(this.#tuplesOf(found), {
+    const set = {
+      ...this.#tuplesOf(found),
       templates,
       range,
       taken,
       takenTag: view.subject.tag,
       ...lacking,
-    });
+    };
     // These tuples may hold back others, which its next read then finds.
     const { willWait, handsOver } = call.transaction;
     const mustWait = lacking && willWait && (handsOver || !lacking.isHeldBack || free.length === 0);
@@ -607,7 +608,7 @@ export class TransactionReads {
     const all: Seen[] = [...free.map((tuple) => state.tuples.rowOf(tuple)), ...own];
     if (order === undefined) {
       const isQueue = queues.plan(space, template) !== undefined;
-      const sorted = isQueue ? all : this.#first(merge(query, { max: all.length }), all);
+      const sorted = isQueue ? all : this.#first({ ...query, max: all.length }, all);
       if (template.ranked === undefined) return sorted.slice(0, max);
       return sorted
         .toSorted(
@@ -760,7 +761,7 @@ export class TransactionReads {
       return described(state, seen);
     }
     const bytes = bytesOf(seen);
-    if (seen.row !== noRow) return merge(described(state, seen.row), { bytes });
+    if (seen.row !== noRow) return { ...described(state, seen.row), bytes };
     const { revision } = state;
     const writtenAtMs = this.#context.ports.timestampMs();
     return {
@@ -779,7 +780,7 @@ export class TransactionReads {
     const ids = flatMap(all, (seen) =>
       typeof seen === 'number' ? tuples.idOf(seen) : (seen.tuple ?? []),
     );
-    return merge(noReadSet, { tuples: ids });
+    return { ...noReadSet, tuples: ids };
   }
 
   /**
@@ -799,7 +800,7 @@ export class TransactionReads {
       this.#fail(call, describeRejection(rejected('conflict')));
       return;
     }
-    const set = merge(found, { templates: [...found.templates, ...guards] });
+    const set = { ...found, templates: [...found.templates, ...guards] };
     if (!this.#end(call)) return;
     const read = openReads.open(space, set, readOnlyUser);
     if ((conflicts > 0 || takes) && guards.length <= reservedGuardsMax) {
@@ -807,7 +808,7 @@ export class TransactionReads {
       // The takes that have waited for the first reservation must also wait for this one.
       if (reservation !== undefined) next.serial = reservation.serial;
     }
-    this.#context.answer(from, message.call, merge(answer, { read: openReads.idOf(read) }));
+    this.#context.answer(from, message.call, { ...answer, read: openReads.idOf(read) });
   }
 
   /**
@@ -858,7 +859,7 @@ function findChoice(finder: FreeMatchFinder, query: Query, filter: RowFilter): C
   const free = finder.free(query, filter)?.tuples;
   if (free === undefined) return undefined;
   if (free.length === query.max) return { free, more: undefined };
-  const more = finder.free(merge(query, { min: free.length + 1 }), filter);
+  const more = finder.free({ ...query, min: free.length + 1 }, filter);
   return more && { free, more };
 }
 
@@ -872,7 +873,7 @@ function templateOf(message: Read | Count): Template {
 }
 
 function matchesOf(template: Template): ReadSet {
-  return merge(noReadSet, { templates: [template] });
+  return { ...noReadSet, templates: [template] };
 }
 
 /** The matches among the tuples that a transaction has added or changed. */
@@ -888,5 +889,5 @@ function bytesOf({ contents }: Draft): Uint8Array {
 
 function matchesIn(template: Template, states: Read['states'], failed = false): ReadSet {
   const hasStates = failed || untakenStates.some((state) => !states.includes(state));
-  return merge(matchesOf(template), { hasStates });
+  return { ...matchesOf(template), hasStates };
 }

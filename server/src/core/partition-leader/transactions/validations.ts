@@ -1,5 +1,5 @@
 /** Confirms the reads of a transaction without changes, or lets it wait (protocol T7). */
-import { flatMap, merge } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { RouterId, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Validate } from '../../../schema/gen/coordination.ts';
 import { describeRejection } from '../../../schema/rejections.ts';
@@ -47,9 +47,9 @@ export class Validations {
     const reads = message.reads.map((id) => {
       const read = openReads.get(space, id);
       // No read has the counter 0.
-      return read && read.readOnlyUser !== readOnlyUser ? merge(id, { counter: 0 }) : id;
+      return read && read.readOnlyUser !== readOnlyUser ? { ...id, counter: 0 } : id;
     });
-    return merge(message, { reads });
+    return { ...message, reads };
   }
 
   /**

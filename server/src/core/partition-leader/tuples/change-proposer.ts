@@ -3,7 +3,6 @@
  * do. This makes retries idempotent: a resent message gets the stored result, and a late duplicate has no effect.
  */
 
-import { merge } from '../../../base/collections.ts';
 import type { PartitionId, RouterId, TupleId } from '../../../base/ids.ts';
 import { agesPerMs } from '../../../base/limits.ts';
 import type { Answer, Mutate, ToLeader } from '../../../schema/gen/coordination.ts';
@@ -206,7 +205,7 @@ export class ChangeProposer {
     const answer = (): void =>
       this.#context.answer(from, call, {
         kind: 'result',
-        result: merge(result, { outboxMessages: [] }),
+        result: { ...result, outboxMessages: [] },
       });
     if (!this.#outboxMessages.whenDelivered(awaited, answer))
       this.#context.answer(from, call, { ...tooManyDeliveries, inDoubt: true });

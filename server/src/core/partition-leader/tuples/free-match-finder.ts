@@ -1,6 +1,5 @@
 /** Finds the unlocked tuples that a take can get, and says whether locked ones would match, too. */
 
-import { merge } from '../../../base/collections.ts';
 import type { SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
@@ -187,7 +186,7 @@ export class FreeMatchFinder {
     if (found === undefined || earlier === undefined) return found;
     const count = found.tuples.findIndex((tuple) => tuple >= earlier.fromId);
     if (count < 0)
-      return earlier.precedesTake && !found.isFull ? merge(found, { isPending: true }) : found;
+      return earlier.precedesTake && !found.isFull ? { ...found, isPending: true } : found;
     for (const tuple of found.tuples.slice(count))
       this.#context.locks.releaseAfter(earlier.intent, tuple);
     const tuples = found.tuples.slice(0, count);
@@ -223,7 +222,7 @@ export class FreeMatchFinder {
       const found = this.#collect(query, walk, filter, better);
       if (found !== undefined || !(walk.lacksIndex || this.#known?.isStalled)) return found;
     }
-    return this.#first(merge(query, { template }), filter, better);
+    return this.#first({ ...query, template }, filter, better);
   }
 
   /** Finds the matches by age or in the query's order, without priorities, fairness and preferred alternatives. */

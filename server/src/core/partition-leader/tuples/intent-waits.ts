@@ -3,7 +3,6 @@
  * other calls may have acted on that. A read that ignored it would see their changes without the commit.
  */
 import type { Template } from '@tuplet/proto';
-import { merge } from '../../../base/collections.ts';
 import { type CallId, callKey, type RouterId, type SpaceId } from '../../../base/ids.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { awaitIntents } from '../context/park-call.ts';
@@ -67,7 +66,7 @@ export class IntentWaits {
     const reservation = reservations.add({
       space,
       age,
-      scope: merge(noScope, { templates: [template] }),
+      scope: { ...noScope, templates: [template] },
       endMs: nowMs + reservationMsMax,
       stopsOnlyIntents: true,
       onEnd: () => this.#reservations.delete(key),

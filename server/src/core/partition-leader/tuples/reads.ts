@@ -1,6 +1,5 @@
 import { FieldOffsets, hash32, type Run, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
-import { merge } from '../../../base/collections.ts';
 import {
   type CallId,
   callKey,
@@ -190,7 +189,7 @@ export class Reads implements RowObserver {
     const context = this.#context;
     const noRoom = context.keep(message, false);
     if (noRoom !== undefined) {
-      context.answer(from, message.call, merge(noRoom, { kind: 'rejected' }));
+      context.answer(from, message.call, { ...noRoom, kind: 'rejected' });
       return undefined;
     }
     return (end) => {
@@ -383,7 +382,7 @@ export class Reads implements RowObserver {
       waiting.search = undefined;
       this.#decide(waiting, this.#found(query.max, search.rows()));
     };
-    this.#search(waiting, merge(query, { states }), decide, (search) => {
+    this.#search(waiting, { ...query, states }, decide, (search) => {
       if (!this.#wait(waiting)) return false;
       waiting.search = search;
       return true;

@@ -1,6 +1,5 @@
 /** Searches the tuples for the first waiter of a lane, which is new or may have missed a match. */
 import { Fifo } from '@tuplet/proto';
-import { merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { type Row, untakenStates } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
@@ -98,9 +97,12 @@ export class WaiterSearches {
       earlier.length > 0
         ? { template: waiter.query.template, filter: mayFit }
         : { template: waiter.template };
-    const search = this.#context.searchFor(
-      merge(wanted, { space: waiter.space, states: untakenStates, max }),
-    );
+    const search = this.#context.searchFor({
+      ...wanted,
+      space: waiter.space,
+      states: untakenStates,
+      max,
+    });
     const offer = (): void => {
       const rows = search.rows();
       const wantsMore = this.#offerAll(waiter, rows) && !waiter.hasLostEarlier(tuples);

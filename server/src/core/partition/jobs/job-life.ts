@@ -12,7 +12,6 @@
  */
 
 import { present } from '../../../base/assert.ts';
-import { merge } from '../../../base/collections.ts';
 import type { SessionId, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type {
   ClaimKey,
@@ -63,7 +62,7 @@ const never = Number.POSITIVE_INFINITY;
 type WorkOutcome = Extract<JobOutcome, 'completed' | 'cancelled' | 'failed' | 'expired'>;
 
 function change({ jobs }: Pick<JobParts, 'jobs'>, row: Row, parts: Partial<Job>): void {
-  jobs.set(row, merge(jobs.of(row), parts) as Job);
+  jobs.set(row, { ...jobs.of(row), ...parts } as Job);
 }
 
 // Before a claim.
@@ -209,15 +208,13 @@ export function claimJob(
   state.definitions.countTake(row);
   tuples.rows.setRevision(row, state.revision);
   tuples.setState(row, 'claimed', endOf(claimedAtMs, timeoutMs));
-  jobs.set(
-    row,
-    merge(job, {
-      claim: { session, sequence, claimedAtMs, isDetached },
-      rules: options,
-      ending: job.ending && { ...job.ending, hasBegun: true },
-      attempts: state.finished.keeps(row) ? withAttempt(job, claimedAtMs, worker) : job.attempts,
-    }),
-  );
+  jobs.set(row, {
+    ...job,
+    claim: { session, sequence, claimedAtMs, isDetached },
+    rules: options,
+    ending: job.ending && { ...job.ending, hasBegun: true },
+    attempts: state.finished.keeps(row) ? withAttempt(job, claimedAtMs, worker) : job.attempts,
+  });
   state.eventLog.add('claimed', state, row);
 }
 

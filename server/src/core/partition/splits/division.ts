@@ -4,8 +4,8 @@
  */
 
 import { CompiledCut, FieldOffsets } from '@tuplet/proto';
-import { flatMap } from '../../../base/collections.ts';
 import { addressOf, placeAt } from '../../../base/file-address.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { PartitionId, Sequence, SpaceId } from '../../../base/ids.ts';
 import type { Cut } from '../../../schema/gen/map.ts';
 import { handedBytes } from '../sessions/sessions.ts';

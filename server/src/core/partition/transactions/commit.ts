@@ -1,7 +1,7 @@
 /** Applies the entries of transactions (protocol T2 to T5). */
 
 import { FieldOffsets, hash32 } from '@tuplet/proto';
-import { flatMap, merge } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type {
   AbortCommand,
@@ -111,7 +111,7 @@ export function prepare(state: GridParts, { attempt, age, part }: PrepareCommand
   if (planned === undefined) return false;
   countTakes(state, planned.effects);
   const effects = planned.effects.map((effect) => prepareEffect(state, part.space, effect));
-  state.intents.add(merge(planned, { attempt, age, effects }));
+  state.intents.add({ ...planned, attempt, age, effects });
   return true;
 }
 
@@ -124,12 +124,11 @@ function prepareEffect(state: GridParts, space: SpaceId, effect: Effect): Effect
   return {
     kind,
     tuple: isNew ? prepareTuple(state, space, contents) : effect.tuple,
-    contents:
-      contents &&
-      merge(contents, {
-        bytes: isNew ? noBytes : contents.bytes.slice(),
-        original: original && merge(original, { steps: original.steps.map(copyOfStep) }),
-      }),
+    contents: contents && {
+      ...contents,
+      bytes: isNew ? noBytes : contents.bytes.slice(),
+      original: original && { ...original, steps: original.steps.map(copyOfStep) },
+    },
     delayMsMax,
     removesLease,
     isTaken,

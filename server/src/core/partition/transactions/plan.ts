@@ -13,7 +13,6 @@ import {
   type Template,
 } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
-import { merge } from '../../../base/collections.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import { toByteString } from '../../../schema/fields.ts';
 import type {
@@ -155,7 +154,7 @@ export class Plan {
   add(change: PartChange): Obstacle | undefined {
     const obstacle = this.#add(change);
     if (obstacle?.kind !== 'veto') return obstacle;
-    return veto(merge(obstacle.rejection, { position: change.position }));
+    return veto({ ...obstacle.rejection, position: change.position });
   }
 
   #add(change: PartChange): Obstacle | undefined {
@@ -261,7 +260,7 @@ export class Plan {
     // It keeps the times that an earlier change has set.
     const earlier = draft.contents;
     const leaseMs = put.removesLease ? undefined : (put.tuple.leaseMs ?? earlier?.leaseMs);
-    const tuple = earlier ? merge(put.tuple, { leaseMs, delayMs: earlier.delayMs }) : put.tuple;
+    const tuple = earlier ? { ...put.tuple, leaseMs, delayMs: earlier.delayMs } : put.tuple;
     if (put.removesLease) draft.removesLease = true;
     const obstacle = this.#claimedByOther(draft) ?? this.#leaving(draft);
     return obstacle ?? this.#replace(key, draft, 'put', tuple);
@@ -313,7 +312,10 @@ export class Plan {
     if ('cause' in changed) return veto(changed);
     if (changesKey(this.#state, this.#space, old, changed.bytes, this.#state.tuples.comparisons))
       return veto(rejected('other-key'));
-    const next = merge(contents ?? { slot: tuples.rows.slot(row), leaseMs: undefined }, changed);
+    const next = {
+      ...(contents ?? { slot: tuples.rows.slot(row), leaseMs: undefined }),
+      ...changed,
+    };
     const kind = action.kind === 'update' ? 'put' : 'increment';
     return this.#claimedByOther(draft) ?? this.#set(draft, kind, next);
   }
@@ -394,7 +396,7 @@ export class Plan {
     this.#state.tuples.comparisons.add(bytes.length);
     return bytes.length > limits.tupleBytesMax
       ? veto(rejected('kept-too-large', bytes.length, limits.tupleBytesMax))
-      : this.#set(draft, kind, merge(tuple, { bytes }));
+      : this.#set(draft, kind, { ...tuple, bytes });
   }
 
   /** Gives a draft new contents. What earlier changes have done to its job stays. */

@@ -1,6 +1,5 @@
 import { NumberMap } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import { merge } from '../../../base/collections.ts';
 import type { PartitionId } from '../../../base/ids.ts';
 import type { OutboxMessage } from '../../../schema/gen/log.ts';
 import type { OutboxMessagePlace } from '../../../schema/gen/results.ts';
@@ -56,7 +55,7 @@ export class Outbox {
     const number = (this.#sent.get(partition) ?? this.#base) + 1;
     this.#sent.set(partition, number);
     const tuples = contents.tuples.map((tuple) => ({ ...tuple, bytes: tuple.bytes.slice() }));
-    this.load(partition, merge(contents, { number, tuples }));
+    this.load(partition, { ...contents, number, tuples });
     return { partition, number };
   }
 

@@ -1,6 +1,5 @@
 /** Validates a request and builds the state machine that serves it. */
 
-import { merge } from '../../../base/collections.ts';
 import { type CallId, type PartitionId, partitionOf, type SessionId } from '../../../base/ids.ts';
 import { descendants, rootOf } from '../../../core/cluster/lineage.ts';
 import { failuresMaxOf } from '../../../core/cluster/space-checks.ts';
@@ -82,7 +81,7 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
     return stopped('unknown-session');
   if (identity?.kind === 'session') bindToSpace(identity, space.id);
   // Request ids are unique per space.
-  const operation = identity?.kind === 'request' ? merge(identity, { space: space.id }) : identity;
+  const operation = identity?.kind === 'request' ? { ...identity, space: space.id } : identity;
   const making = { maker, number, space };
   switch (request.kind) {
     case 'read':
@@ -344,8 +343,7 @@ function take(making: Making, request: TakeRequest): Call | Failure {
 /** Adds the default of the space to the options of a claim. */
 function claimIn(space: RoutedSpace, claim: TakeRequest['claim']): ClaimOptions | undefined {
   return (
-    claim &&
-    merge(claim, { failuresMax: claim.failuresMax ?? failuresMaxOf(space.record.settings) })
+    claim && { ...claim, failuresMax: claim.failuresMax ?? failuresMaxOf(space.record.settings) }
   );
 }
 

@@ -1,7 +1,6 @@
 import { type Template, timerMsMax } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import { CallMemory, type Charge, Charges } from '../../../base/call-memory.ts';
-import { merge } from '../../../base/collections.ts';
 import { DeadlineHeap } from '../../../base/deadline-heap.ts';
 import type { Cancel, Clock } from '../../../base/environment.ts';
 import {
@@ -925,7 +924,7 @@ function priorityOf(request: Request): Priority {
  */
 function withoutTemplate(request: Request): Request {
   const isCompiled = request.kind === 'read' || request.kind === 'take';
-  return isCompiled ? merge(request, { template: noBytes }) : request;
+  return isCompiled ? { ...request, template: noBytes } : request;
 }
 
 const noBytes = new Uint8Array(0);

@@ -2,7 +2,6 @@
 
 import { errorRow, manyMax } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
-import { merge } from '../../../base/collections.ts';
 import type { Cancel } from '../../../base/environment.ts';
 import { originOf, type PartitionId } from '../../../base/ids.ts';
 import { ageOf } from '../../../core/partition/tuples/write.ts';
@@ -148,7 +147,7 @@ export class JobClaimer {
     if (!missing) return false;
     for (const standby of missing) {
       if (!this.#sessions.prepare()) break;
-      const source = merge(standby, { kind: 'standby' } as const);
+      const source = { ...standby, ...({ kind: 'standby' } as const) };
       this.#standby.begin(source);
       this.#begin(source, source.max);
     }

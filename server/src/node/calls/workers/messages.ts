@@ -1,5 +1,4 @@
 /** What a worker and its node say to each other. `work.proto` describes the fields. */
-import { merge } from '../../../base/collections.ts';
 import type { Sequence, SessionId } from '../../../base/ids.ts';
 import type { Failure } from '../../../schema/failure.ts';
 import type { ClaimKey } from '../../../schema/gen/log.ts';
@@ -82,5 +81,5 @@ export interface ClaimedJob extends TakenClaim {
 
 /** A copy for a job that must wait. The original would keep a large, shared buffer in memory. */
 export function detached<Job extends { readonly stored: StoredTuple }>(job: Job): Job {
-  return Object.assign({}, job, { stored: merge(job.stored, { bytes: job.stored.bytes.slice() }) });
+  return Object.assign({}, job, { stored: { ...job.stored, bytes: job.stored.bytes.slice() } });
 }

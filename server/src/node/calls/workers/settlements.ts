@@ -1,7 +1,7 @@
 /** Sends what a worker reports about its jobs to their partitions, and replies (protocol X5). */
 
 import { durationMsMax, errorRow, hash32, limits, manyMax } from '@tuplet/proto';
-import { flatMap, merge } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import { originOf } from '../../../base/ids.ts';
 import { batchShrinking } from '../../../core/partition/jobs/failure-limits.ts';
 import { claimLost, type Failure, isFailure } from '../../../schema/failure.ts';
@@ -125,7 +125,7 @@ export class Settlements {
     const { outcome } = report.item;
     if (outcome.kind !== 'wait') return report;
     const worker = hash32(this.#context.options.template);
-    return merge(report, { item: merge(report.item, { outcome: merge(outcome, { worker }) }) });
+    return { ...report, item: { ...report.item, outcome: { ...outcome, worker } } };
   }
 
   /** Returns jobs to the space that the worker has never got. */
@@ -236,7 +236,7 @@ export class Settlements {
     else if (report.id === 0 && failure.place !== undefined) {
       const outcome = waitOfTransaction(report.item.outcome.reads, failure.place);
       this.#count(report, -1);
-      this.#add(merge(settlement, { report: this.#signed(ownReport(report.item, outcome)) }));
+      this.#add({ ...settlement, report: this.#signed(ownReport(report.item, outcome)) });
     } else if (report.id === 0 || !openReasons.has(reason)) this.#rejected(settlement, failure);
     else {
       this.#count(report, -1);
@@ -287,8 +287,7 @@ export class Settlements {
       return;
     }
     this.#count(report, -1);
-    if (pauseMs === undefined)
-      this.#add(merge(settlement, { report: rejectedEnd(report, failure) }));
+    if (pauseMs === undefined) this.#add({ ...settlement, report: rejectedEnd(report, failure) });
     else
       this.#context.ports.send({ kind: 'reply', id: report.id, error: failure, resendMs: pauseMs });
   }
@@ -330,7 +329,7 @@ export function rejectedEnd(
     isEnding || fullReasons.has(reason)
       ? { kind: 'release', retryMs: isEnding ? 0 : fullDelayMs }
       : { kind: 'fail', reason: shortened(text), retryMs: undefined, isFinal };
-  return merge(ownReport(item, outcome), { id, rejection });
+  return { ...ownReport(item, outcome), id, rejection };
 }
 
 /** Turns a failure into a release if it is not the fault of the job. */
@@ -340,9 +339,10 @@ function withoutBlame(report: Report, job: AssignedJob): Report {
   const isShared = report.hasBatchFailed === true && batchSize > 1;
   if (!isShared && job.interruption === undefined) return report;
   const batchMax = isShared ? Math.ceil(batchSize / batchShrinking) : undefined;
-  return merge(report, {
-    item: merge(report.item, { outcome: { kind: 'release', retryMs: 0, batchMax } }),
-  });
+  return {
+    ...report,
+    item: { ...report.item, outcome: { kind: 'release', retryMs: 0, batchMax } },
+  };
 }
 
 function ownReport({ tuple, revision }: ClaimKey, outcome: SettleItem['outcome']): Report {
@@ -371,7 +371,7 @@ function requestFor(space: SpaceRef, reports: readonly Report[]): Request {
     ? transactionOf(flatMap(completions, ({ changes }) => changes))
     : first;
   const commit = commitOf(space, transaction);
-  return isShared ? commit : merge(commit, { operation: operationOf(report, first) });
+  return isShared ? commit : { ...commit, operation: operationOf(report, first) };
 }
 
 /** X5: a handler acts on the outcome of its transaction. So each copy of its report must get the same one (T6). */

@@ -27,7 +27,7 @@ import {
   StoredTag,
   type Template,
 } from '@tuplet/proto';
-import { flatMap, merge } from '../../../base/collections.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import { templateOf } from '../../../core/partition/jobs/wait-table.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import type { Target } from '../router/context/routing.ts';
@@ -88,7 +88,7 @@ export function watchForStrandedJobs(context: WorkerContext, hasWaited: () => bo
 function checkWaits(context: WorkerContext, warned: Set<string>): void {
   const { space, template } = context.options;
   const search = { space, template, states: ['waiting'] as const };
-  context.ports.call(merge(sample, search), (answer) => {
+  context.ports.call({ ...sample, ...search }, (answer) => {
     for (const { job } of answer.kind === 'found' ? answer.tuples : [])
       if (job?.wait?.need?.takes) check(context, 'wait', templateOf(job.wait.need), warned);
   });
@@ -111,7 +111,7 @@ function check(
     found: (tuples: readonly StoredTuple[]) => void,
   ): void => {
     const search = { space, template: encodeTemplate(patterns), states: [state] };
-    context.ports.call(merge(sample, search), (answer) => {
+    context.ports.call({ ...sample, ...search }, (answer) => {
       if (answer.kind === 'nothing') found([]);
       if (answer.kind === 'found')
         found(answer.tuples.filter((each) => isQuickToCompare(each) && !matches(template, each)));

@@ -1,5 +1,5 @@
 /** Gives a transaction its place in a wait queue, and finds the partitions in which it waits (protocol Q). */
-import { flatMap, merge } from '../../../../base/collections.ts';
+import { flatMap } from '../../../../base/flat-map.ts';
 import type { CallId, PartitionId } from '../../../../base/ids.ts';
 import { keptNeedsMax } from '../../../../base/limits.ts';
 import { allNeeds, isSameNeed } from '../../../../core/partition/jobs/wait-table.ts';
@@ -23,7 +23,7 @@ export function nextPlace(
   const isKept = (other: Need): boolean =>
     need.isStrict === true && other.isStrict === true && !isSameNeed(other, need);
   if (!isKept(last.need) && !isSameNeed(last.need, need)) leave(ports, call, space, last);
-  return merge(last, { need, kept: allNeeds(last).filter(isKept).slice(0, keptNeedsMax) });
+  return { ...last, need, kept: allNeeds(last).filter(isKept).slice(0, keptNeedsMax) };
 }
 
 /** Frees what is reserved for a transaction. Only saves time, so it is not repeated. */

@@ -9,7 +9,6 @@ import {
   type Template,
 } from '@tuplet/proto';
 import { present } from '../../../../base/assert.ts';
-import { merge } from '../../../../base/collections.ts';
 import { addedCounter, counterOf, type PartitionId, type TupleId } from '../../../../base/ids.ts';
 import { numberBytesMax } from '../../../../core/partition/grid/increment.ts';
 import { type Failure, invalid, isFailure } from '../../../../schema/failure.ts';
@@ -86,7 +85,7 @@ function place(
       const placed = space.place(change.tuple, `${field}.${change.kind}.tuple`);
       return isFailure(placed)
         ? placed
-        : [{ partition: placed.partition, action: merge(change, { tuple: placed.tuple }) }];
+        : [{ partition: placed.partition, action: { ...change, tuple: placed.tuple } }];
     }
     case 'delete': {
       const key = space.canonical(change.tag, change.key);
@@ -100,7 +99,7 @@ function place(
       return placeUpdate(space, change, `${field}.update`);
     case 'cancel': {
       if (counterOf(change.job) >= addedCounter)
-        return merge(describeRejection(rejected('cancels-own')), { field });
+        return { ...describeRejection(rejected('cancels-own')), field };
       const holders = space.holdersOfTuple(change.job, `${field}.cancel.tuple_id`);
       return isFailure(holders)
         ? holders
@@ -178,7 +177,7 @@ function placeGuard(
   if (isFailure(target)) return target;
   // The leader checks the rest, so that the outcome does not depend on the layout.
   if (target.partitions.length > 1)
-    return merge(describeRejection(rejected('open-key')), { field: `${path}.template` });
+    return { ...describeRejection(rejected('open-key')), field: `${path}.template` };
   const partition = present(target.partitions[0], 'a pinned template must have a partition');
   return { partition, template: target.template };
 }

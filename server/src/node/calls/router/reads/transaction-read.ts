@@ -1,6 +1,5 @@
 /** What a get, a read or a count does in addition if it belongs to a transaction (protocol T1). */
 
-import { merge } from '../../../../base/collections.ts';
 import type { CallId, PartitionId, SpaceId, TupleId } from '../../../../base/ids.ts';
 import { neededMax } from '../../../../base/limits.ts';
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
@@ -108,11 +107,12 @@ export class TransactionRead {
   /** What the message to a partition says about the transaction. Reads still find claimed and cancelled tuples. */
   readingIn(partition: PartitionId): Reading {
     const { changes = [], reads } = this.#parts.find((part) => part.partition === partition) ?? {};
-    return merge(this.#reading, {
+    return {
+      ...this.#reading,
       changes: changes.filter(({ action: { kind } }) => kind !== 'claim' && kind !== 'cancel'),
       earlier: reads?.length ? reads : undefined,
       flushed: this.#runs.find((run) => run.partition === partition),
-    });
+    };
   }
 
   add(answer: Found | Counted): void {
@@ -127,11 +127,10 @@ export class TransactionRead {
     const final: Answer =
       answer.kind === 'nothing' ? { kind: 'found', tuples: [], delivery: undefined } : answer;
     const found = new Set(final.kind === 'found' ? final.tuples.map(({ id }) => id) : []);
-    const all = this.#answers.map(({ read, tuples }) =>
-      merge(read, {
-        taken: tuples.filter((id) => found.has(id)).length,
-      }),
-    );
+    const all = this.#answers.map(({ read, tuples }) => ({
+      ...read,
+      taken: tuples.filter((id) => found.has(id)).length,
+    }));
     const place = final.kind === 'found' ? this.#placeAfter(ports, call, final) : undefined;
     if (place !== undefined) {
       endReads(ports, call, this.#space.id, all);
@@ -152,9 +151,10 @@ export class TransactionRead {
     const unused = all.filter(({ taken }) => taken === 0).map(({ partition }) => partition);
     if (found.size > 0 && last && last.need.template === awaited?.template)
       leave(ports, call, this.#space, last, unused);
-    return merge(final, {
-      reads: all.filter(isNeeded).map((read) => (takes ? read : merge(read, { taken: 0 }))),
-    });
+    return {
+      ...final,
+      reads: all.filter(isNeeded).map((read) => (takes ? read : { ...read, taken: 0 })),
+    };
   }
 
   /** The place with which the transaction must wait. Undefined if it has enough, or must wait for a change. */

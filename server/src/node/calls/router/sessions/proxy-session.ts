@@ -4,7 +4,6 @@
  */
 import { errorRow, manyMax } from '@tuplet/proto';
 import { present } from '../../../../base/assert.ts';
-import { merge } from '../../../../base/collections.ts';
 import type { PartitionId, Sequence, SessionId, TupleId } from '../../../../base/ids.ts';
 import { limits } from '../../../../base/limits.ts';
 import { isFailure } from '../../../../schema/failure.ts';
@@ -119,7 +118,7 @@ export class ProxySession {
 
   /** Returns all tuples without a receipt in a partition and its descendants, and allows no later takes there. */
   closeTakes(partition: PartitionId, done: Done): void {
-    const request = merge(this.#requestFor([]), { lowWatermark: lastSequence, partition });
+    const request = { ...this.#requestFor([]), lowWatermark: lastSequence, partition };
     this.#ports.call(request, (answer) => {
       if (answer.kind === 'received' || this.#isHopeless(answer)) done(answer.kind === 'received');
       else this.#ports.after(resendMs, () => this.closeTakes(partition, done));

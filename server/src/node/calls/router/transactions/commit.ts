@@ -2,7 +2,6 @@
 
 import { decodeValue } from '@tuplet/proto';
 import { present } from '../../../../base/assert.ts';
-import { merge } from '../../../../base/collections.ts';
 import type { PartitionId, TupleId } from '../../../../base/ids.ts';
 import { type Failure, identityReused, isFailure, rejectedBy } from '../../../../schema/failure.ts';
 import { toByteString } from '../../../../schema/fields.ts';
@@ -42,7 +41,7 @@ export function commitCall(committing: Committing, request: CommitRequest): Call
   let last: PartOutcome | undefined;
   const answer = (_: number, first: Answer): void => conclude(committing, request, first, last);
   return plannedCall(
-    merge(committing, { ports: merge(ports, { answer }) }),
+    { ...committing, ports: { ...ports, answer } },
     (routed) => planOf(routed, transaction, age),
     ([outcome]) => {
       last = outcome;
@@ -102,9 +101,7 @@ function answerOf(
   if (outcome.kind === 'committed') {
     if (changes.length > 1 || reads.length > 0) return { kind: 'committed' };
     // An encoded result leaves out a flag that is false.
-    return changes[0]?.kind === 'delete'
-      ? merge(outcome, { found: outcome.found === true })
-      : outcome;
+    return changes[0]?.kind === 'delete' ? { ...outcome, found: outcome.found === true } : outcome;
   }
   if (outcome.kind !== 'unchanged' || outcome.rejection === undefined) return identityReused;
   const { position } = outcome.rejection;
@@ -114,7 +111,7 @@ function answerOf(
   });
   if (position === undefined) return failure;
   const change = changes[position];
-  const named = merge(failure, { field: fieldOf(position) });
+  const named = { ...failure, field: fieldOf(position) };
   if (failure.reason !== 'MUST_WAIT' || change?.kind !== 'increment') return named;
   const [nowMs = 0, isStrict, ...targets] = outcome.rejection.values.map(Number);
   const { field, delta } = change;
@@ -125,7 +122,7 @@ function answerOf(
   const amount = { field, delta: decodeValue(delta), earlier, followsOthers };
   const template = toByteString(change.template);
   const need = { template, count: 1, takes: false, amount, isStrict: isStrict === 1 || undefined };
-  return merge(named, { place: nextPlace(ports, number, space, last, { need, nowMs }) });
+  return { ...named, place: nextPlace(ports, number, space, last, { need, nowMs }) };
 }
 
 /** `targets` has the position of each increment, followed by the id of its record. */
@@ -173,7 +170,7 @@ function conclude(
     );
   // X5: a resent completion conflicts with its own first attempt. Check the claim before reporting CONFLICT, or the
   // client would rerun a transaction that has already committed.
-  if (isVeto) confirmVeto(committing, merge(request.transaction, { reads: [] }), answer);
+  if (isVeto) confirmVeto(committing, { ...request.transaction, reads: [] }, answer);
   else ports.answer(number, answer);
 }
 
@@ -196,7 +193,7 @@ function confirmVeto(
       field: fieldOf(position),
     });
   if (transaction.reads.length > 0)
-    questions.push({ request: commitOf(ref, merge(transaction, { changes: [] })) });
+    questions.push({ request: commitOf(ref, { ...transaction, changes: [] }) });
   const askFrom = (at: number): void => {
     const { request, field } = questions[at] ?? {};
     if (request === undefined) ports.answer(number, veto);
@@ -204,10 +201,7 @@ function confirmVeto(
       ports.begin(number, request, (answer) => {
         if (!isFailure(answer)) askFrom(at + 1);
         else
-          ports.answer(
-            number,
-            field === undefined ? answer : merge(asClaimError(answer), { field }),
-          );
+          ports.answer(number, field === undefined ? answer : { ...asClaimError(answer), field });
       });
   };
   askFrom(0);
@@ -215,7 +209,7 @@ function confirmVeto(
 
 /** A commit reports a deleted tuple as CLAIM_LOST. Only WatchClaim gives the exact reason. */
 function asClaimError(failure: Failure): Failure {
-  return failure.reason === 'TUPLE_DELETED' ? merge(failure, { reason: 'CLAIM_LOST' }) : failure;
+  return failure.reason === 'TUPLE_DELETED' ? { ...failure, reason: 'CLAIM_LOST' } : failure;
 }
 
 /** How an error names a change. */

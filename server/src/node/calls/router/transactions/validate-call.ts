@@ -1,4 +1,3 @@
-import { merge } from '../../../../base/collections.ts';
 import type { CallId, PartitionId } from '../../../../base/ids.ts';
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
 import type { FromLeader, ToLeader, Validate } from '../../../../schema/gen/coordination.ts';
@@ -47,7 +46,7 @@ export class ValidateCall extends SearchCall {
     // A procedure searches once more by itself.
     else if (isProcedure) this.end(unchanged);
     else {
-      this.query = merge(this.query, { waits: false });
+      this.query = { ...this.query, waits: false };
       this.start();
     }
   }
