@@ -1,6 +1,8 @@
 /** Configures the V8 heap in code, so that the server needs no command-line flags. */
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 
+const mib = 1_024 * 1_024;
+
 /**
  * V8 runs a full collection when the heap has grown by this percentage. Garbage counts towards the memory
  * limit, and V8's default of up to 300% lets a burst of rejected calls use 100 MB.
@@ -14,7 +16,7 @@ const youngRoomShare = 0.6;
 /** The young generation stops growing at this share of the memory limit. V8 would let it reach 128 MiB. */
 const youngShare = 1 / 16;
 /** On any node it stops at this size, in bytes. */
-const youngBytesMax = 32 * 1_024 * 1_024;
+const youngBytesMax = 32 * mib;
 /**
  * V8 keeps the shapes that compiled code uses for this many collections after their last object has died. With
  * its default of 2, each pause between two bursts of jobs discards the code for jobs.
@@ -31,7 +33,9 @@ export function configureHeap(memoryBytesMax: number): () => void {
   let current = '';
   return () => {
     const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
-    const youngBytes = young?.space_size ?? 0;
+    // `space_size` has only the pages that are in use. Both halves count, in whole MiB.
+    const halfBytes = (young?.space_used_size ?? 0) + (young?.space_available_size ?? 0);
+    const youngBytes = 2 * mib * Math.ceil(halfBytes / mib);
     const oldBytes = getHeapStatistics().used_heap_size - (young?.space_used_size ?? 0);
     // In steps of 5%, so that the flags rarely change.
     const roomPercent = 5 * Math.ceil((20 * youngRoomShare * youngBytes) / oldBytes);

@@ -130,6 +130,9 @@ export function releaseFreedMemory(
   othersBytes?: () => number,
 ): void {
   const adjustHeap = configureHeap(bytesMax);
+  // The limit for growth only applies after a full collection. V8 would wait with the first one until the heap has 160 MB.
+  adjustHeap();
+  collectGarbage('all');
   const memory = new FreedMemory(thisProcess());
   const collectBuffers = bufferCollector();
   setInterval(() => memory.poll(dataBytes()), freedMemoryPollMs).unref();
