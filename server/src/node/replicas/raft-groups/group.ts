@@ -461,7 +461,8 @@ export abstract class Group<Command, Outcome = unknown> {
   /** Stores what a follower has told with its answer to a heartbeat. */
   onHeartbeatAnswer({ from, soundIndex, isDamaged, taintedIndex }: Message): void {
     this.appliedThere.set(from, soundIndex);
-    if (this.appliedIndex - soundIndex > unappliedEntriesMax) this.lagging.add(from);
+    const lags = taintedIndex > 0 || this.appliedIndex - soundIndex > unappliedEntriesMax;
+    if (lags) this.lagging.add(from);
     else this.lagging.delete(from);
     if (isDamaged) this.#damagedThere.set(from, taintedIndex > 0 ? 'state' : 'files');
     else this.#damagedThere.delete(from);

@@ -8,7 +8,7 @@ import { placeAt } from '../../../base/file-address.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import { tickMs } from '../../../base/limits.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
-import { votersOf } from '../../../core/raft/configuration.ts';
+import { membersOf, votersOf } from '../../../core/raft/configuration.ts';
 import type { Copy } from '../../../schema/gen/coordination.ts';
 import { FileDamaged } from '../../storage/damage.ts';
 import type { Storage } from '../../storage/storage.ts';
@@ -178,11 +178,13 @@ export class Repairer {
     return histories.every(({ unspilledBytes }) => unspilledBytes <= unspilledBlockBytesMax);
   }
 
-  /** Asks one voter after the other, until all of a batch is restored. */
+  /** Asks one replica after the other, until all of a batch is restored. */
   async #fetch(attempt: Attempt, batch: readonly Spilled[]): Promise<void> {
     const { replica } = attempt.group;
     // The own copy of a block is enough if only its filter is damaged.
-    const sources = new Set([replica.id, ...votersOf(replica.configuration)]);
+    const awaited = new Set([replica.id, ...votersOf(replica.configuration)]);
+    // A learner can have a copy, but the partition does not wait for it.
+    const sources = new Set([...awaited, ...membersOf(replica.configuration)]);
     const missing = new Set(batch);
     const mayExist = new Set<Spilled>();
     for (const source of sources) {
@@ -198,7 +200,7 @@ export class Repairer {
           spilled.restore(copy.contents.slice());
           missing.delete(spilled);
           attempt.restored += 1;
-        } else if (copy?.isDamaged !== true) mayExist.add(spilled);
+        } else if (copy?.isDamaged !== true && awaited.has(source)) mayExist.add(spilled);
       }
     }
     for (const spilled of missing) {

@@ -437,11 +437,15 @@ test('a parent writes no snapshot until its node has stored the child [6.17]', (
 test('a follower lags until it has applied most of what its leader has', (t) => {
   const { group } = new Fixture();
   while (group.appliedIndex < 5_000) group.state.pass((group.appliedIndex + 1) as LogIndex);
-  const laggingAfter = (soundIndex: number): number[] => {
+  const laggingAfter = (soundIndex: number, taintedIndex = 0): number[] => {
     group.onHeartbeatAnswer(
-      Object.assign(new Message(MessageKind.heartbeatAnswer, 2, 1, 1), { soundIndex }),
+      Object.assign(new Message(MessageKind.heartbeatAnswer, 2, 1, 1), {
+        soundIndex,
+        taintedIndex,
+      }),
     );
     return [...group.lagging];
   };
   t.deepEqual([laggingAfter(100), laggingAfter(4_900)], [[2], []]);
+  t.deepEqual(laggingAfter(4_999, 5_000), [2], 'a tainted one lags until it has a new state');
 });

@@ -281,6 +281,14 @@ test('intact learners get the state of a tainted voter that continues [4.31]', a
   await checkWhole(t, cluster, numbers(1, 62));
 });
 
+test('the only voter gets a damaged tuple from a learner [4.31]', async (t) => {
+  const { cluster, leader, followers } = await three();
+  await cluster.change(p1, ...followers.map(({ id }) => ({ kind: StepKind.learner, replica: id })));
+  damageJob(leader.disk, 30);
+  await cluster.run(tourMs);
+  await checkWhole(t, cluster, numbers(0, 60));
+});
+
 /** Writes the jobs with these numbers. */
 async function writeMore(
   cluster: HostCluster,
