@@ -344,6 +344,14 @@ export class WaitQueue {
     return true;
   }
 
+  /** Returns a test of whether an earlier waiter is known to block a tuple for this one. It offers the tuple when it leaves. */
+  blockedFor({ lane, demand }: Waiter): (tuple: TupleId) => boolean {
+    const isInTheWay = (each: Lane): boolean =>
+      (each.demand & demand) !== 0n && precedes(each, lane);
+    const earlier = [...this.#blocking].filter(isInTheWay);
+    return (tuple) => earlier.some(({ blocked }) => blocked?.has(tuple));
+  }
+
   /** Whether the definition of a tuple forbids overtaking. */
   isStrict(row: Row): boolean {
     const { definitions, tuples } = this.#context.state;

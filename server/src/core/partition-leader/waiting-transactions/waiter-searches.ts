@@ -15,7 +15,7 @@ const slicedMax = 4;
 
 /** A waiter first looks at this many matching records. */
 const matchesMin = 16;
-/** It stops when it has spent this share of the comparisons on records that earlier waiters keep from it. */
+/** It pauses when it has spent this share of the comparisons on records that earlier waiters keep from it. */
 const keptShareMax = 1 / 4;
 
 interface Sliced {
@@ -116,15 +116,21 @@ export class WaiterSearches {
   #offerAll(waiter: TransactionWaiter, rows: readonly Row[]): boolean {
     const { waitQueue, comparisons, limits, state } = this.#context;
     const fits = (row: Row): boolean => waiter.service.judge(waiter, row) === 'fits';
+    const isBlocked = rows.length < matchesMin ? undefined : waitQueue.blockedFor(waiter);
     let keptBytes = 0;
     for (const row of rows) {
-      const begin = comparisons.bytes;
+      const [tuple, begin] = [state.tuples.idOf(row), comparisons.bytes];
       // The next waiters would otherwise each search past all reserved records.
-      if (waiter.lane === undefined) waitQueue.offer(state.tuples.idOf(row));
-      else if (fits(row)) waitQueue.offerFound(waiter, row);
+      if (waiter.lane === undefined) waitQueue.offer(tuple);
+      else if (!isBlocked?.(tuple) && fits(row)) waitQueue.offerFound(waiter, row);
       else continue;
-      if (waiter.lane !== undefined && fits(row)) keptBytes += comparisons.bytes - begin;
-      if (comparisons.isSpent || keptBytes > keptShareMax * limits.comparedBytesMax) return false;
+      if (comparisons.isSpent) return false;
+      if (waiter.lane === undefined || !fits(row)) continue;
+      keptBytes += comparisons.bytes - begin;
+      if (keptBytes <= keptShareMax * limits.comparedBytesMax) continue;
+      // The next search gets further, because it skips the blocked records.
+      if (waitQueue.blockedFor(waiter)(tuple)) waitQueue.recheck(waiter.lane);
+      return false;
     }
     return waiter.lane !== undefined;
   }

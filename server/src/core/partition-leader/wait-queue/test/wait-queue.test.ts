@@ -214,11 +214,14 @@ test('a waiter with an earlier increment finds its record behind many that have 
 test('a waiter finds its record behind many that an earlier one blocks [16.4]', (t) => {
   const group = newGroup();
   define(group, 'n', { forbidsOvertaking: true });
-  put(group, ...Array.from({ length: 100 }, (_, key) => newTuple('n', key, 3)));
-  addJob(group, 1, template('n', range(0, 98), range(5)), {
+  for (let first = 0; first < 20_000; first += 1_000)
+    put(group, ...Array.from({ length: 1_000 }, (_, at) => newTuple('n', first + at, 3)));
+  addJob(group, 1, template('n', range(0, 19_998), range(5)), {
     takes: false,
     amount: { field: 2, delta: -5 },
   });
+  rests(group);
+  group.pass(2_000);
   addJob(group, 2, three, takesThree);
   t.deepEqual(woken(group), [2]);
 });
