@@ -3,8 +3,8 @@
 import asyncio
 import math
 import pickle
-from dataclasses import dataclass, make_dataclass, replace
-from typing import Literal
+from dataclasses import InitVar, dataclass, make_dataclass, replace
+from typing import Any, ClassVar, Literal
 
 import pytest
 
@@ -203,3 +203,26 @@ async def test_a_claim_is_not_mistaken_for_its_tuple(seats):
     assert claim.tuple.id == 1
     assert not hasattr(claim, "id")
     await claim.release()
+
+
+type Id = int
+type State = Literal["new", "paid"]
+type Tree = list[Tree]
+
+
+async def test_fields_can_have_aliases_and_other_annotations_can_be_undefined(space):
+    @dataclass
+    class Invoice:
+        id: Id
+        state: State
+        parts: Tree
+        pool: ClassVar[Undefined]  # noqa: F821
+        db: InitVar[Any] = None
+
+        def __post_init__(self, db: Undefined | None) -> None: ...  # noqa: F821
+
+    await space.define(Invoice)
+    await space.write(Invoice(1, "new", [[]]))
+    assert await space.take(where(Invoice, state="new")) == Invoice(1, "new", [[]])
+    with pytest.raises(TupletError, match="state"):
+        await space.write(Invoice(2, "lost", []))

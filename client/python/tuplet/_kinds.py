@@ -3,10 +3,20 @@
 import dataclasses
 import sys
 import types
+from annotationlib import Format
 from datetime import datetime
 from enum import Enum
 from functools import cache
-from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
+from typing import (
+    Annotated,
+    Any,
+    Literal,
+    TypeAliasType,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
 
 from ._contract import TupletError
 from ._models import STORED_AS_STRING, dumped, hints_of, is_model
@@ -35,7 +45,9 @@ def definitions_of(cls: Any) -> list[dict[str, Any]]:
         return [{"name": x, **_model_kind(f"{cls.__name__}.{x}", hint, {cls})} for x, hint in hints]
     if hasattr(cls, "__pydantic_validator__"):
         raise TypeError(f"cannot validate the Pydantic dataclass {cls.__name__}; use a BaseModel")
-    names, hinted = [field.name for field in dataclasses.fields(cls)], get_type_hints(cls)
+    names = [field.name for field in dataclasses.fields(cls)]
+    # The type of a ClassVar may only exist for type checkers.
+    hinted = get_type_hints(cls, format=Format.FORWARDREF)
     return [{"name": x, **_kind(f"{cls.__name__}.{x}", hinted[x], _DATACLASS_TYPES)} for x in names]
 
 
@@ -54,7 +66,13 @@ def check_condition(cls: type, position: int, condition: object) -> None:
         raise TupletError("FIELD_MISMATCH", text, "Correct the template.")
 
 
+def _without_alias(hint: Any) -> Any:
+    """What a `type` statement stands for."""
+    return _without_alias(hint.__value__) if isinstance(hint, TypeAliasType) else hint
+
+
 def _kind(name: str, hint: Any, known: str) -> dict[str, Any]:
+    hint = _without_alias(hint)
     origin, arguments = get_origin(hint) or hint, get_args(hint)
     if origin in (Union, types.UnionType) and len(arguments) == 2 and type(None) in arguments:
         [inner] = (each for each in arguments if each is not type(None))
@@ -66,11 +84,13 @@ def _kind(name: str, hint: Any, known: str) -> dict[str, Any]:
     raise TypeError(f"cannot store {name} of type {hint}; use one of {known}")
 
 
-def _loses_class(hint: Any) -> bool:
+def _loses_class(hint: Any, seen: tuple[Any, ...] = ()) -> bool:
     """Whether a value inside a dataclass's list or dict would be read back as a plain one."""
+    if isinstance(hint, TypeAliasType):
+        return hint not in seen and _loses_class(hint.__value__, (*seen, hint))
     origin = get_origin(hint) or hint
     is_class = dataclasses.is_dataclass(origin) or is_model(origin) or origin in (tuple, set)
-    return is_class or any(map(_loses_class, get_args(hint)))
+    return is_class or any(_loses_class(each, seen) for each in get_args(hint))
 
 
 def _strings(values: list[str]) -> dict[str, Any]:
@@ -79,8 +99,12 @@ def _strings(values: list[str]) -> dict[str, Any]:
     return {"kind": "string", "values": values} if is_short else {"kind": "string"}
 
 
-def _model_kind(name: str, hint: Any, seen: set[type]) -> dict[str, Any]:
-    """Also checks nested annotations. `seen` has the models so far, which can contain themselves."""
+def _model_kind(name: str, hint: Any, seen: set[Any]) -> dict[str, Any]:
+    """Also checks nested annotations. `seen` has the models and aliases so far, which can recur."""
+    if isinstance(hint, TypeAliasType):
+        if hint in seen:
+            return {"kind": "unspecified"}
+        return _model_kind(name, hint.__value__, seen | {hint})
     origin, arguments = get_origin(hint) or hint, get_args(hint)
     if origin is Annotated:
         return _model_kind(name, arguments[0], seen)

@@ -4,6 +4,7 @@ import copy
 import dataclasses
 import inspect
 import unicodedata
+from annotationlib import Format
 from functools import cache
 from typing import Any, Generic, TypeGuard, TypeVar
 from weakref import WeakSet
@@ -203,7 +204,8 @@ def _dataclass(cls: type, values: dict[str, Any], newer: tuple[Any, ...] = ()) -
 def _check_post_init(cls: type, values: dict[str, Any]) -> None:
     """Runs `__post_init__` on a copy, unless it needs an InitVar, which is not stored."""
     post_init = getattr(cls, "__post_init__", None)
-    if post_init and len(inspect.signature(post_init).parameters) == 1:
+    signature = post_init and inspect.signature(post_init, annotation_format=Format.FORWARDREF)
+    if post_init and signature and len(signature.parameters) == 1:
         try:
             post_init(_dataclass(cls, copy.deepcopy(values)))
         except Exception as error:
