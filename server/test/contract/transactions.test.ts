@@ -1,5 +1,6 @@
 /** Transactions (semantics §15). Most tests run on one partition, and with their records in four. */
 
+import { AsyncResource } from 'node:async_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
 import { t as m, metaOf, type Space, type Transaction, TupletError } from '@tuplet/client';
 import type { CommitRequestInit } from '@tuplet/proto/contract';
@@ -596,6 +597,32 @@ test('a busy tag splits at once, and each handler learns that it has committed [
   await advanceUntil(node, split());
   t.deepEqual(errors, []);
   t.is(await space.sum(['record', m.int, m.int], 2), 2 * commits);
+});
+
+test('a transaction that an older one has overtaken commits before a newer one [15.3]', async (t) => {
+  const { space } = await startHouse(t, { needsOneLayout: 'a split ends all reservations' });
+  await space.define('log', { key: 1, unique: true });
+  await space.put(['log', 0, '']);
+  const steps = { older: Promise.withResolvers<void>(), newer: Promise.withResolvers<void>() };
+  const put = (text: string, after: Promise<unknown>) => () =>
+    space.transact(async (tx) => after.then(() => tx.put(['log', 0, text])));
+  // Those of the same process are ordered by their starts.
+  const older = put('older', steps.older.promise)();
+  const outside = AsyncResource.bind((call: () => Promise<unknown>) => call());
+  const seen: unknown[] = [];
+  const overtaken = space.transact(async (tx) => {
+    seen.push((await tx.get('log', 0))?.[2]);
+    if (seen.length === 1) await outside(put('first', Promise.resolve()));
+    if (seen.length === 2) {
+      steps.older.resolve();
+      await older;
+      steps.newer.resolve();
+      await pause(100);
+    }
+    tx.put(['log', 0, 'overtaken']);
+  });
+  await Promise.all([overtaken, put('newer', steps.newer.promise)()]);
+  t.deepEqual(seen, ['', 'first', 'older']);
 });
 
 test('reads, takes and increments agree on the tuples that a transaction has changed [15.2]', async (t) => {

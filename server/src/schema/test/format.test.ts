@@ -28,7 +28,7 @@ import { packRecord } from '../../node/storage/file-store.ts';
 import { serverReason } from '../job-reasons.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '25 79e7df9bd32e69c5';
+const pinned = '25 2cc82977581e310d';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {

@@ -74,8 +74,8 @@ export class OpenRead {
   isClosed = false;
   /** T11: keeps newer calls from changing the answer. Set for a take, and after a conflict. It may have lapsed. */
   reservation: Reservation | undefined;
-  /** With a reservation: the id of its transaction. */
-  transaction = 0;
+  /** If a run after a conflict has begun with it: the id of that transaction. */
+  rerunOf: number | undefined;
   /** Number of entries in flight that rely on it. */
   pins = 0;
   /** Set while its transaction waits. It can then no longer commit. */
@@ -190,7 +190,6 @@ export class OpenReads implements RowObserver {
     };
     const reservation = reservations.add({ space, age, scope, taken, endMs, owner, onEnd });
     read.reservation = reservation;
-    read.transaction = transaction;
     if (taken !== undefined) this.#takes.add(transaction, read);
     charges.set(read, chargeOfRead(read, useOf(read)));
     return reservation;
@@ -198,17 +197,19 @@ export class OpenReads implements RowObserver {
 
   /**
    * T11: an older transaction has changed this read, but its reservation stays for the next run. Otherwise the next
-   * transaction would read first, and be overtaken by that run, and so would each one after it.
+   * transaction would read first, and be overtaken by that run, and so would each one after it. Only the first read of a
+   * run is sure to be repeated. Others would keep their reservations until these lapse.
    */
   #keepTurn(read: OpenRead): void {
-    const { reservation } = read;
-    if (!this.#context.reservations.has(reservation) || reservation.taken !== undefined) return;
-    this.#turns.add(read.transaction, reservation);
+    const { reservation, rerunOf } = read;
+    if (rerunOf === undefined || read.taken !== undefined) return;
+    if (!this.#context.reservations.has(reservation)) return;
+    this.#turns.add(rerunOf, reservation);
     this.#context.charges.set(reservation, chargeOfRead(read, useOf(read)));
     read.reservation = undefined;
   }
 
-  /** Call it when a transaction reads again. */
+  /** Call it when a transaction begins to run again. */
   endTurns(space: SpaceId, transaction: number): void {
     for (const reservation of this.#turns.get(transaction))
       if (reservation.space === space) this.#context.reservations.end(reservation);

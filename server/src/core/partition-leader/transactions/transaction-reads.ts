@@ -162,7 +162,7 @@ export class TransactionReads {
     if (run instanceof PlannedRun) this.#context.openReads.keepOnly(space, age, run.takes);
     if (transaction.takes && transaction.conflicts === 0) this.#plan(call);
     else this.#awaitTurn(call);
-    if (transaction.earlier === undefined) this.#context.openReads.endTurns(space, age);
+    if (transaction.beginsRerun) this.#context.openReads.endTurns(space, age);
     if (!call.isOver) this.#context.charges.set(call, chargeOf(message, useOf(transaction)));
   }
 
@@ -821,6 +821,7 @@ export class TransactionReads {
     const { templates, range, lacks, tuples, absentHashes } = read.set;
     const own = waiter?.reservation;
     if (own !== undefined) locks.leave(own, read.taken ?? []);
+    if (transaction.beginsRerun) read.rerunOf = transaction.age;
     // Most takes with too few matches will wait, so they keep new ones away only after a conflict.
     const held = transaction.conflicts > 0 ? templates : templates.filter((each) => each !== lacks);
     return openReads.reserve(read, transaction.age, {

@@ -668,13 +668,20 @@ test('T11: a reservation does not delay an older transaction [15.3]', (t) => {
 
 test('T11: a transaction that an older one has overtaken is next, and overtakes nobody [15.3]', (t) => {
   const [here] = newPair();
-  checkOf(here, { age: 20, conflicts: 1 });
+  checkOf(here, { age: 20, conflicts: 1, beginsRerun: true });
   commit(here, 30, part(here, [setting(30)]));
   commit(here, 10, part(here, [setting(10)]));
-  const again = checkOf(here, { age: 20, conflicts: 2 });
+  const again = checkOf(here, { age: 20, conflicts: 2, beginsRerun: true });
   t.deepEqual(answers(here), ['10 committed']);
   commit(here, 20, part(here, [setting(20)], again));
   t.deepEqual(answers(here), ['20 committed', '30 committed']);
+});
+
+test('T11: a later read that is overtaken keeps no turn, because the next run may not repeat it [15.3]', (t) => {
+  const [here] = newPair();
+  checkOf(here, { age: 20, conflicts: 1 });
+  for (const age of [30, 10]) commit(here, age, part(here, [setting(age)]));
+  t.deepEqual(answers(here), ['10 committed', '30 committed']);
 });
 
 test('T11: the reservation of a client that hangs lapses after 200 ms [15.3]', (t) => {

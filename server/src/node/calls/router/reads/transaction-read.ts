@@ -73,6 +73,7 @@ export class TransactionRead {
     // Otherwise the child could return a tuple that the transaction has already taken in the parent.
     if (parts.some(({ reads: [first] }) => first && space.hasSplitSince(first)))
       return layoutChanged;
+    const isFirst = flushed === undefined && parts.every(({ reads }) => reads.length === 0);
     return new TransactionRead(
       space,
       parts,
@@ -89,6 +90,7 @@ export class TransactionRead {
         willWait: scope.awaited !== undefined || undefined,
         changeCount: flushed && (flushed.changes ?? 0) + changes.length,
         flushUser: transaction.flushUser,
+        beginsRerun: (conflicts > 0 && isFirst) || undefined,
       },
       scope,
       flushed?.reads ?? [],
