@@ -76,7 +76,7 @@ export function unrefClock(clock: EngineClock): EngineClock {
   };
 }
 
-/** A clock that all threads of a process share, in ms. It stops while the machine sleeps. */
+/** A clock that all threads of Node.js share, in ms. It stops while the machine sleeps. */
 export function sharedMs(): number {
   const [seconds, nanos] = process.hrtime();
   return seconds * 1_000 + nanos / 1_000_000;

@@ -22,9 +22,11 @@ const asked = new Map<number, { requests: number; nextAtMs: number }>();
 let beat: Beat = { atMs: 0, stallTimeoutMs: 0, addresses: [], sessions: [] };
 /** Index of the server that has answered last. */
 let best = 0;
+/** How far the main thread's clock is ahead at least, in ms. In Bun and Deno, each thread starts its own at 0. */
+let aheadMs = 0;
 
 function poll(): void {
-  const nowMs = sharedMs();
+  const nowMs = sharedMs() + aheadMs;
   const blockedMs = nowMs - beat.atMs;
   if (blockedMs <= 2 * tickMs || blockedMs >= beat.stallTimeoutMs) {
     for (const client of clients.values()) client.hangUp();
@@ -82,6 +84,7 @@ else {
     // This ends only the thread.
     if (next === 'close') process.exit();
     beat = next;
+    aheadMs = Math.max(aheadMs, next.atMs - sharedMs());
   });
   setInterval(poll, tickMs);
 }
