@@ -61,12 +61,18 @@ async function inSlot(run: () => Promise<void>): Promise<void> {
   });
 }
 
+/** After a split, the order of waiters is approximate for a second (semantics 16.5). */
+const needOneLayout = new Set([
+  'a delivery wakes only the waiting job with the highest priority',
+  'with `overtake: false`, it waits behind the large one',
+]);
+
 for (const [feature, cases] of Object.entries(features)) {
   for (const [title, body] of Object.entries(cases)) {
     // Such a case must make hundreds of calls before its timeout, so it runs alone. Each split is a conflict for it
     // (semantics 15.3), so it cannot end while partitions split all the time.
     const isLong = title.startsWith('a long transaction');
-    if (isLong && setup === 'churning') continue;
+    if (setup === 'churning' && (isLong || needOneLayout.has(title))) continue;
     for (const sdk of sdks) {
       (isLong ? test.serial : test)(`${sdk.name}, ${feature}: ${title}`, (t) =>
         inSlot(() => new Fixture(t, { ...sdk, address, observer }).run(body)),
