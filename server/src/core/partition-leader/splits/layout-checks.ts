@@ -8,7 +8,7 @@ export function hasMoved(family: Family, message: ToLeader): boolean {
   return (family.layout > (message.layout ?? 0) || isClosed) && dependsOnLayout(message);
 }
 
-/** Whether the layout has decided the receiver of a message. The others continue a call, or go to a session's home. */
+/** Whether the layout has decided the receiver of a message. The others continue a call, answer a leader, or go to a session's home. */
 function dependsOnLayout(message: ToLeader): boolean {
   switch (message.kind) {
     case 'validate':
@@ -17,6 +17,7 @@ function dependsOnLayout(message: ToLeader): boolean {
     case 'withdraw':
     case 'cancel-read':
     case 'end-reads':
+    case 'step-failed':
     case 'accept':
     case 'decline':
     case 'open-session':
