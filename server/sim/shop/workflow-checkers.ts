@@ -126,7 +126,9 @@ function checkWaiting({ books, record, states, space, left }: Run): void {
   }
   for (const { partition, waits } of states)
     for (const { job } of waits.all().filter((wait) => wait.space === space))
-      if (!waiting.some(({ id, revision }) => id === job.tuple && revision === job.revision))
+      if (
+        !waiting.some((each) => each.id === job.tuple && each.job?.wait?.revision === job.revision)
+      )
         record.say('wakes', `partition ${partition} keeps an old wait of job ${job.tuple}`);
 }
 
