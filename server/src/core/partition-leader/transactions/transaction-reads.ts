@@ -802,6 +802,7 @@ export class TransactionReads {
     }
     const set = { ...found, templates: [...found.templates, ...guards] };
     if (!this.#end(call)) return;
+    this.#waiters.answered(call.visitor);
     const read = openReads.open(space, set, readOnlyUser);
     if ((conflicts > 0 || takes) && guards.length <= reservedGuardsMax) {
       const next = this.#reserve(call, read);

@@ -761,6 +761,23 @@ test('Q3: an older transaction that has not waited leaves a woken waiter the tup
   t.deepEqual([reads.length, answers(here)], [1, []]);
 });
 
+test('Q2: a woken waiter keeps its place although its read must wait beyond its turn [16.5]', (t) => {
+  const [here] = newPair();
+  const filled = template('account', 'a', range(1));
+  const need = { ...needOf(filled), takes: false };
+  const place = waitFor(here, 6, need);
+  commit(here, 20, part(here, [setting(1)]));
+  const check = checkOf(here, { age: 1, conflicts: 5 });
+  const transaction = { age: 6, conflicts: 0, changes: [], takes: false, willWait: true, place };
+  here.receive(1, read(8, filled, { transaction }));
+  pass(1_200, here);
+  commit(here, 1, part(here, [setting(0)], check));
+  waitFor(here, 7, need);
+  answers(here);
+  commit(here, 30, part(here, [setting(1)]));
+  t.deepEqual(answers(here), ['30 committed']);
+});
+
 test('Q4: the readers of a record that forbids overtaking are woken one at a time [16.4]', (t) => {
   const here = newGroup(1);
   define(here, 'account', { isUnique: true, forbidsOvertaking: true });
