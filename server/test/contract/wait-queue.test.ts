@@ -1,5 +1,5 @@
 /** All ways to wait share one queue and one order: each situation runs against each of them (semantics 16). */
-import { t as m } from '@tuplet/client';
+import { t as m, type Transaction } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { setup } from '../setup.ts';
 import { shareNodes } from './house.ts';
@@ -21,6 +21,7 @@ const exemptions = {
   'a call has no definition and no job to cancel': (way) => !way.isJob,
   'no definition holds a record back': (way) => way.thing === 'counter',
   'a record is in one partition': (way) => way.thing === 'counter',
+  'a job keeps its place without its worker': (way) => way.isJob,
   'a single node has no failover': () => setup.startsWith('one-'),
   'the server serves it without running a function': (way) => !way.hasFunction,
   'nothing is reserved for a retry': (way) => way.retries,
@@ -75,6 +76,29 @@ function supplyKeys({ space, way }: Market, labels: readonly number[]): Promise<
 const labelsOf = (market: Market, name: string): number[] => [
   ...new Set(market.waiter(name).labels),
 ];
+
+/** Lets a large request block a small one until there is a notice. `ends` then decides how its function ends. */
+async function blockUntilNotice(market: Market, ends: (tx: Transaction) => void): Promise<void> {
+  const { space, way } = market;
+  await market.finish(space.define('notice', { key: 1, unique: true }));
+  await market.join('large', {
+    way: way.thing === 'pool' ? wayNamed(`tx.takeMany${way.isJob ? ' in a job' : ''}`) : way,
+    amount: 3,
+    needsNothing: async (tx) => {
+      if ((await tx.get('notice', 'closed')) === undefined) return false;
+      ends(tx);
+      return true;
+    },
+  });
+  await market.supply();
+  await market.join('small');
+  await market.settle();
+}
+
+const lastRuns: Record<string, (tx: Transaction) => void> = {
+  'only reads': () => {},
+  'writes elsewhere': (tx) => tx.put(['notice', 'closed', 'seen']),
+};
 
 const situations: readonly Situation[] = [
   // Order
@@ -289,6 +313,42 @@ const situations: readonly Situation[] = [
       await market.remove('large');
       await market.untilServed(1);
       t.deepEqual(market.served, ['small']);
+    },
+  },
+  ...Object.entries(lastRuns).map(
+    ([lastRun, ends]): Situation => ({
+      title: `with overtake: false, a waiter whose last run ${lastRun} stops blocking at once`,
+      supply: { overtake: false },
+      except: [
+        'the server serves it without running a function',
+        'nothing is reserved for a retry',
+      ],
+      async run(t, market) {
+        await blockUntilNotice(market, ends);
+        await market.finish(market.space.put(['notice', 'closed']));
+        const noticedMs = market.elapsedMs;
+        await market.untilServed(1);
+        t.deepEqual(market.served, ['small']);
+        t.true(market.elapsedMs - noticedMs < 900);
+      },
+    }),
+  ),
+  {
+    title: 'with overtake: false, a call that must run again and does not arrive is passed',
+    supply: { overtake: false },
+    except: [
+      'a job keeps its place without its worker',
+      'the server serves it without running a function',
+      'nothing is reserved for a retry',
+    ],
+    async run(t, market) {
+      await blockUntilNotice(market, () => {});
+      market.waiter('large').barrier = new Barrier();
+      await market.finish(market.space.put(['notice', 'closed']));
+      const noticedMs = market.elapsedMs;
+      await market.untilServed(1);
+      t.deepEqual(market.served, ['small']);
+      t.true(market.elapsedMs - noticedMs < 2_000);
     },
   },
 

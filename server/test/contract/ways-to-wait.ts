@@ -29,7 +29,7 @@ export interface Request {
   readonly amount: number;
   readonly options: { readonly signal?: AbortSignal; readonly waitMs?: number };
   /** Runs a transaction: in a job, as a part of that job. */
-  transact<Result>(body: (tx: Transaction) => Promise<Result> | Result): Promise<Result>;
+  transact(body: (tx: Transaction) => ReturnType<Way['obtain']>): ReturnType<Way['obtain']>;
   readonly claim: Claim<unknown> | undefined;
 }
 
@@ -159,6 +159,8 @@ export interface WaiterOptions {
   readonly key?: string;
   readonly priority?: number;
   readonly delayMs?: number;
+  /** Runs at the start of each run of its function. If it resolves with true, the run ends without the thing. */
+  readonly needsNothing?: (tx: Transaction) => Promise<boolean>;
   /** Runs at the end of each run of its function. */
   readonly alsoDoes?: (tx: Transaction) => unknown;
 }
@@ -402,6 +404,7 @@ export class Market {
     const transact: Request['transact'] = async (body) => {
       const run = async (tx: Transaction) => {
         await waiter.barrier?.pass();
+        if (await waiter.needsNothing?.(tx)) return undefined;
         const result = await body(tx);
         await waiter.alsoDoes?.(tx);
         return result;

@@ -32,11 +32,24 @@ export function leave(
   call: CallId,
   space: RoutedSpace,
   place: Place,
-  partitions: readonly PartitionId[] | Failure = partitionsOf(targetsOf(space, place)),
+  partitions: readonly PartitionId[] = partitionsOf(targetsOf(space, place)),
 ): void {
-  for (const partition of isFailure(partitions) ? [] : partitions)
+  for (const partition of partitions)
     if (ports.epochOf(partition) !== undefined)
       ports.send(partition, { kind: 'end-reads', call, space: space.id, reads: [], place });
+}
+
+/** Ends a wait in the partitions that the last run of its transaction has not used. The others see its commit. */
+export function leaveUnused(
+  ports: CallPorts,
+  call: CallId,
+  space: RoutedSpace,
+  place: Place,
+  used: readonly { readonly partition: PartitionId }[],
+): void {
+  const isUnused = (each: PartitionId): boolean =>
+    !used.some(({ partition }) => partition === each);
+  leave(ports, call, space, place, partitionsOf(targetsOf(space, place)).filter(isUnused));
 }
 
 /** Where the matches of each need can be, beginning with the present one. */

@@ -8,7 +8,7 @@ import { toByteString } from '../../../../schema/fields.ts';
 import type { EarlierIncrement } from '../../../../schema/gen/log.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
 import type { Call } from '../context/call.ts';
-import { leave, nextPlace, partitionsOf, targetsOf } from '../context/queue-places.ts';
+import { leaveUnused, nextPlace, partitionsOf, targetsOf } from '../context/queue-places.ts';
 import {
   type Answer,
   type CommitRequest,
@@ -61,8 +61,7 @@ function validateCall(
   const rejection = space.rejectionOfReads(transaction.reads, 'transaction.checks');
   if (isFailure(targets) || rejection !== undefined) return rejection ?? (targets as Failure);
   const reads = space.atHeirs(transaction.reads);
-  // Its wait is over.
-  if (place !== undefined && !waits && reads.length === 0) leave(ports, number, space, place);
+  if (place !== undefined && !waits) leaveUnused(ports, number, space, place, reads);
   const asked = {
     space: space.id,
     age,
@@ -147,7 +146,7 @@ function conclude(
   last: PartOutcome | undefined,
 ): void {
   const { ports, number, space } = committing;
-  const { reads } = request.transaction;
+  const { reads, place } = request.transaction;
   const isDecided = last !== undefined && !isFailure(last.outcome);
   const isVeto = isDecided && isFailure(answer);
   // The wait needs its reads, and runs the transaction again if they have changed.
@@ -168,6 +167,9 @@ function conclude(
       space.id,
       reads.filter(({ partition }) => partition !== home),
     );
+  // The wait of a job ends in the log.
+  if (!isFailure(answer) && place?.isJob === false && last?.part.change.kind === 'commit')
+    leaveUnused(ports, number, space, place, last.part.change.parts);
   // X5: a resent completion conflicts with its own first attempt. Check the claim before reporting CONFLICT, or the
   // client would rerun a transaction that has already committed.
   if (isVeto) confirmVeto(committing, { ...request.transaction, reads: [] }, answer);
