@@ -61,10 +61,13 @@ async function inSlot(run: () => Promise<void>): Promise<void> {
   });
 }
 
-/** After a split, the order of waiters is approximate for a second (semantics 16.5). */
 const needOneLayout = new Set([
+  // After a split, the order of waiters is approximate for a second (semantics 16.5).
   'a delivery wakes only the waiting job with the highest priority',
   'with `overtake: false`, it waits behind the large one',
+  // A write during a split or a merge can exceed a quota (semantics 10.11).
+  'a write fails, and results wait for room without a second run',
+  '`claim.transact` waits for room, also for longer than `claimTimeoutMs`',
 ]);
 
 for (const [feature, cases] of Object.entries(features)) {

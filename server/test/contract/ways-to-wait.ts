@@ -204,6 +204,11 @@ export interface MarketOptions {
 
 /** A step of the clock is short, so that the client's timers, which run in real time, keep up. In ms. */
 const stepMs = 20;
+/**
+ * Waiters join this many ms apart. If the clock takes a step while a vote is on its way, the new leader's clock is behind by
+ * that step (semantics 4.24), and a take that is resent to it looks that much older.
+ */
+const ageGapMs = 4 * stepMs;
 /** `until` fails after this many ms of the node's clock. */
 const patienceMs = 20_000;
 /** Semantics 16: after a change of leader, waiters need this long to be back in their places, in ms. */
@@ -368,7 +373,7 @@ export class Market {
   async join(name: string, options?: WaiterOptions): Promise<Waiter> {
     const waiter = await this.start(name, options);
     if (waiter.way.isJob) await this.untilWaiting(name);
-    await this.advance(stepMs);
+    await this.advance(ageGapMs);
     return waiter;
   }
 
