@@ -84,6 +84,8 @@ export class WaitQueue {
   readonly #byQueue = new SetMap<Queue, Lane>();
   readonly #byShare = new SetMap<FairShare, Lane>();
   readonly #blocking = new Set<Lane>();
+  /** The lanes that have blocked a tuple since its last offer. Each also has the tuple in `blocked`. */
+  readonly #blockers = new SetMap<TupleId, Lane>();
   readonly #needingSeveral = new Set<Lane>();
   /** The waiters whose record could not be offered to all others. */
   readonly #cutShort = new WeakSet<Waiter>();
@@ -263,6 +265,8 @@ export class WaitQueue {
   #serveWith({ tuple, before }: Offer): void {
     const { state, locks } = this.#context;
     const row = state.tuples.rowOf(tuple);
+    // The tuple may have changed, so that they no longer want it.
+    if (this.#blockers.size > 0) this.#blockers.take(tuple);
     const bytes = locks.isTaken(tuple) ? undefined : this.#bytesOf(row);
     if (bytes === undefined) return;
     const isStrict = this.isStrict(row);
@@ -344,12 +348,11 @@ export class WaitQueue {
     return true;
   }
 
-  /** Returns a test of whether an earlier waiter is known to block a tuple for this one. It offers the tuple when it leaves. */
-  blockedFor({ lane, demand }: Waiter): (tuple: TupleId) => boolean {
-    const isInTheWay = (each: Lane): boolean =>
-      (each.demand & demand) !== 0n && precedes(each, lane);
-    const earlier = [...this.#blocking].filter(isInTheWay);
-    return (tuple) => earlier.some(({ blocked }) => blocked?.has(tuple));
+  /** Whether an earlier waiter is known to block a tuple for this one. The tuple is offered again when that waiter leaves. */
+  isBlocked({ lane, demand }: Waiter, tuple: TupleId): boolean {
+    for (const each of this.#blockers.get(tuple))
+      if ((each.demand & demand) !== 0n && precedes(each, lane)) return true;
+    return false;
   }
 
   /** Whether the definition of a tuple forbids overtaking. */
@@ -459,13 +462,21 @@ export class WaitQueue {
     lane.blocked = blocked;
     lane.blocksSinceMs ??= nowMs;
     this.#blocking.add(lane);
+    this.#blockers.add(tuple, lane);
     if (blocked.has(tuple) || blocked.add(tuple).size % pruneEvery !== 0) return;
-    for (const each of blocked) if (state.tuples.rowOf(each) === noRow) blocked.delete(each);
+    for (const each of blocked) {
+      if (state.tuples.rowOf(each) !== noRow) continue;
+      blocked.delete(each);
+      this.#blockers.delete(each, lane);
+    }
   }
 
   #unblock(lane: Lane): void {
     if (!this.#blocking.delete(lane)) return;
-    for (const tuple of lane.blocked ?? []) this.#context.freed.push(tuple);
+    for (const tuple of lane.blocked ?? []) {
+      this.#blockers.delete(tuple, lane);
+      this.#context.freed.push(tuple);
+    }
     lane.blocked = undefined;
     lane.blocksSinceMs = undefined;
   }

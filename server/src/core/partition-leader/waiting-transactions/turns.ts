@@ -58,7 +58,6 @@ export class Turns implements Service<TransactionWaiter> {
     const { lane } = waiter as TransactionWaiter;
     if (lane?.head === waiter) waitQueue.recheck(lane);
     else waiter.shrink();
-    this.#expectCall(waiter);
   }
 
   /** Call it whenever the transaction of a waiter runs here. */
@@ -66,15 +65,8 @@ export class Turns implements Service<TransactionWaiter> {
     const { nowMs } = this.#context;
     waiter.hasArrived = true;
     this.#groups.arrived(waiter, nowMs);
-    if (waiter.reservation !== undefined) waiter.reservation.endMs = this.#endOfTurn(waiter);
-    else if (waiter.lane === undefined) this.enqueue(waiter);
-    else this.#expectCall(waiter);
-  }
-
-  /** Q2: a woken call may never return, so it must be on time also without a reservation. The wait of a job ends in the log. */
-  #expectCall(waiter: TransactionWaiter): void {
-    if (waiter.job === undefined && waiter.isWoken && waiter.lane !== undefined)
-      this.#groups.expect(waiter, this.#context.nowMs);
+    if (waiter.reservation === undefined) this.enqueue(waiter);
+    else waiter.reservation.endMs = this.#endOfTurn(waiter);
   }
 
   /** When the reservation of a waiter lapses, unless its transaction runs here again. */
@@ -98,7 +90,6 @@ export class Turns implements Service<TransactionWaiter> {
   wake(waiter: TransactionWaiter): void {
     if (waiter.isWoken) return;
     waiter.isWoken = true;
-    this.#expectCall(waiter);
     waiter.waker.ring(waiter);
   }
 
@@ -158,8 +149,7 @@ export class Turns implements Service<TransactionWaiter> {
     waitQueue.remove(waiter);
     // A stalled group only gets a probe, so that its tuples stay free for others.
     if (!this.#groups.isStalled(waiter)) this.#reserve(waiter, tuples);
-    if (waiter.hasArrived) this.#groups.arrived(waiter, nowMs);
-    else this.#groups.expect(waiter, nowMs);
+    if (!waiter.hasArrived) this.#groups.expect(waiter, nowMs);
     this.wake(waiter);
   }
 

@@ -116,20 +116,19 @@ export class WaiterSearches {
   #offerAll(waiter: TransactionWaiter, rows: readonly Row[]): boolean {
     const { waitQueue, comparisons, limits, state } = this.#context;
     const fits = (row: Row): boolean => waiter.service.judge(waiter, row) === 'fits';
-    const isBlocked = rows.length < matchesMin ? undefined : waitQueue.blockedFor(waiter);
     let keptBytes = 0;
     for (const row of rows) {
       const [tuple, begin] = [state.tuples.idOf(row), comparisons.bytes];
       // The next waiters would otherwise each search past all reserved records.
       if (waiter.lane === undefined) waitQueue.offer(tuple);
-      else if (!isBlocked?.(tuple) && fits(row)) waitQueue.offerFound(waiter, row);
+      else if (!waitQueue.isBlocked(waiter, tuple) && fits(row)) waitQueue.offerFound(waiter, row);
       else continue;
       if (comparisons.isSpent) return false;
       if (waiter.lane === undefined || !fits(row)) continue;
       keptBytes += comparisons.bytes - begin;
       if (keptBytes <= keptShareMax * limits.comparedBytesMax) continue;
       // The next search gets further, because it skips the blocked records.
-      if (waitQueue.blockedFor(waiter)(tuple)) waitQueue.recheck(waiter.lane);
+      if (waitQueue.isBlocked(waiter, tuple)) waitQueue.recheck(waiter.lane);
       return false;
     }
     return waiter.lane !== undefined;

@@ -216,8 +216,8 @@ export class WaitingTransactions {
   }
 
   /** Call it when a read is answered. Its waiter must not lose its place because the leader has kept it waiting. */
-  answered({ waiter }: Visitor): void {
-    if (waiter?.isGone === false) this.#turns.arrive(waiter);
+  answered({ waiter, isServed }: Visitor): void {
+    if (isServed && waiter?.isGone === false) this.#turns.arrive(waiter);
   }
 
   /** Q4: whether a woken reader should wait for those before it, because it would conflict with them. */

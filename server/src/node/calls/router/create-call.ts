@@ -6,7 +6,7 @@ import { failuresMaxOf } from '../../../core/cluster/space-checks.ts';
 import { stateNumbers } from '../../../core/partition/store/rows.ts';
 import { type Failure, invalid, isFailure, stopped } from '../../../schema/failure.ts';
 import { toByteString } from '../../../schema/fields.ts';
-import type { ClaimOptions, SessionOperation } from '../../../schema/gen/log.ts';
+import type { ClaimOptions } from '../../../schema/gen/log.ts';
 import type { Call, CallPorts } from './context/call.ts';
 import { cursorInvalid, decodePageCursor, queryFingerprint } from './context/cursors.ts';
 import type {
@@ -15,7 +15,6 @@ import type {
   CountRequest,
   GetRequest,
   ReadRequest,
-  Receipt,
   Request,
   TakeRequest,
 } from './context/request.ts';
@@ -316,15 +315,15 @@ function take(making: Making, request: TakeRequest): Call | Failure {
     return reservationMerged;
   // Semantics 3.34: these takes must collect matches from all partitions. Others can use the best single offer.
   const wantsAll = min > 1 || (max > 1 && waitMs === 0 && claim === undefined);
+  if (wantsAll && partition === undefined && target.partitions.length > 1)
+    return run(making, takeAcross(ownTransaction(making, waitMs), kept(request)));
   const partitions =
     partition === undefined ? target.partitions : [space.lineage.heirOf(partition)];
-  const receipt = request.receipt && carryOrSend(making, operation, request.receipt, partitions);
-  if (wantsAll && partitions.length > 1)
-    return run(making, takeAcross(ownTransaction(making, waitMs), { ...kept(request), receipt }));
+  const holders = request.receipt && space.lineage.holdersOfTuple(request.receipt.tuple);
   return takeCall(maker.ports, number, {
     operation,
     partitions,
-    receipt,
+    receipt: holders?.length === 1 && holders[0] === partitions[0] ? request.receipt : undefined,
     query: {
       space: space.id,
       template: target.template,
@@ -339,25 +338,6 @@ function take(making: Making, request: TakeRequest): Call | Failure {
     waitedMs: request.waitedMs,
     reservedBy,
   });
-}
-
-/**
- * K2: returns the receipt if the take's only partition has its tuple. Otherwise sends it in a call of its own, because that
- * tuple may hold back the matches of the take.
- */
-function carryOrSend(
-  { maker, number, space }: Making,
-  { session, lowWatermark }: SessionOperation,
-  receipt: Receipt,
-  partitions: readonly PartitionId[],
-): Receipt | undefined {
-  const holders = space.lineage.holdersOfTuple(receipt.tuple);
-  if (holders?.length === 1 && partitions.length === 1 && holders[0] === partitions[0])
-    return receipt;
-  const owed = { session, lowWatermark, receipts: [receipt], returned: [], canWait: true };
-  // The client repeats it, because the take does not confirm it.
-  maker.ports.begin(number, { kind: 'acknowledge', ...owed }, () => undefined);
-  return undefined;
 }
 
 /** Adds the default of the space to the options of a claim. */
