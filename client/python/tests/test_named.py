@@ -226,3 +226,28 @@ async def test_fields_can_have_aliases_and_other_annotations_can_be_undefined(sp
     assert await space.take(where(Invoice, state="new")) == Invoice(1, "new", [[]])
     with pytest.raises(TupletError, match="state"):
         await space.write(Invoice(2, "lost", []))
+
+
+type Many[T] = list[T]
+type Pair[T] = tuple[T, T]
+
+
+async def test_a_generic_alias_or_an_undefined_name_cannot_hide_a_class(space):
+    @dataclass
+    class Scores:
+        all: Many[int]
+
+    @dataclass
+    class Pairs:
+        all: list[Pair[int]]
+
+    @dataclass
+    class Points:
+        all: list[Undefined]  # noqa: F821
+
+    await space.define(Scores)
+    await space.write(Scores([1]))
+    assert await space.take(where(Scores)) == Scores([1])
+    for cls in (Pairs, Points):
+        with pytest.raises(TypeError, match="cannot store"):
+            await space.define(cls)

@@ -3,7 +3,7 @@
 import dataclasses
 import sys
 import types
-from annotationlib import Format
+from annotationlib import Format, ForwardRef
 from datetime import datetime
 from enum import Enum
 from functools import cache
@@ -12,6 +12,7 @@ from typing import (
     Any,
     Literal,
     TypeAliasType,
+    TypeVar,
     Union,
     get_args,
     get_origin,
@@ -67,8 +68,17 @@ def check_condition(cls: type, position: int, condition: object) -> None:
 
 
 def _without_alias(hint: Any) -> Any:
-    """What a `type` statement stands for."""
-    return _without_alias(hint.__value__) if isinstance(hint, TypeAliasType) else hint
+    """What a `type` statement stands for, with the arguments of a generic one filled in."""
+    alias = get_origin(hint) or hint
+    if not isinstance(alias, TypeAliasType):
+        return hint
+    given = dict(zip(alias.__type_params__, get_args(hint), strict=False))
+    value = alias.__value__
+    if isinstance(value, TypeVar):
+        value = given.get(value, Any)
+    elif given and (parameters := getattr(value, "__parameters__", ())):
+        value = value[tuple(given.get(each, Any) for each in parameters)]
+    return _without_alias(value)
 
 
 def _kind(name: str, hint: Any, known: str) -> dict[str, Any]:
@@ -86,9 +96,12 @@ def _kind(name: str, hint: Any, known: str) -> dict[str, Any]:
 
 def _loses_class(hint: Any, seen: tuple[Any, ...] = ()) -> bool:
     """Whether a value inside a dataclass's list or dict would be read back as a plain one."""
-    if isinstance(hint, TypeAliasType):
-        return hint not in seen and _loses_class(hint.__value__, (*seen, hint))
     origin = get_origin(hint) or hint
+    if isinstance(origin, TypeAliasType):
+        return hint not in seen and _loses_class(_without_alias(hint), (*seen, hint))
+    # Only classes are imported just for type checkers.
+    if isinstance(origin, ForwardRef):
+        return True
     is_class = dataclasses.is_dataclass(origin) or is_model(origin) or origin in (tuple, set)
     return is_class or any(_loses_class(each, seen) for each in get_args(hint))
 
@@ -101,11 +114,11 @@ def _strings(values: list[str]) -> dict[str, Any]:
 
 def _model_kind(name: str, hint: Any, seen: set[Any]) -> dict[str, Any]:
     """Also checks nested annotations. `seen` has the models and aliases so far, which can recur."""
-    if isinstance(hint, TypeAliasType):
+    origin, arguments = get_origin(hint) or hint, get_args(hint)
+    if isinstance(origin, TypeAliasType):
         if hint in seen:
             return {"kind": "unspecified"}
-        return _model_kind(name, hint.__value__, seen | {hint})
-    origin, arguments = get_origin(hint) or hint, get_args(hint)
+        return _model_kind(name, _without_alias(hint), seen | {hint})
     if origin is Annotated:
         return _model_kind(name, arguments[0], seen)
     if origin in (Union, types.UnionType):

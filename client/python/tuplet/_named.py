@@ -204,8 +204,9 @@ def _dataclass(cls: type, values: dict[str, Any], newer: tuple[Any, ...] = ()) -
 def _check_post_init(cls: type, values: dict[str, Any]) -> None:
     """Runs `__post_init__` on a copy, unless it needs an InitVar, which is not stored."""
     post_init = getattr(cls, "__post_init__", None)
-    signature = post_init and inspect.signature(post_init, annotation_format=Format.FORWARDREF)
-    if post_init and signature and len(signature.parameters) == 1:
+    if post_init is None:
+        return
+    if len(inspect.signature(post_init, annotation_format=Format.FORWARDREF).parameters) == 1:
         try:
             post_init(_dataclass(cls, copy.deepcopy(values)))
         except Exception as error:
