@@ -489,15 +489,21 @@ test('a take without a wait also waits for a receipt from before a split [7.10]'
 test('a take gets the next tuple of an ordered key if it carries a receipt from before a split [7.10]', async (t) => {
   const { node, space, bare, split } = await start(t);
   await space.define('job', { key: 1, ordered: true });
-  await space.writeMany(numbers(3).map((at) => ['job', 'ann', at]));
+  await space.writeMany(numbers(4).map((at) => ['job', 'ann', at]));
   await split('job');
   const session = await BareSession.open(bare);
   let receipt: { sequence: number; tupleId: number } | undefined;
-  // The last template can match in both partitions.
-  for (const [at, key] of ['ann', 'ann', m.string].entries()) {
+  // The last two can match in both partitions.
+  const takes = [
+    ['ann', 1],
+    ['ann', 1],
+    [m.string, 1],
+    [m.string, 5],
+  ] as const;
+  for (const [at, [key, limit]] of takes.entries()) {
     const template = templateBytes(['job', key, m.int]);
     const operation = session.operation(at + 1);
-    const ask = { space: jobs, template, wait: ifExists, operation, receipt };
+    const ask = { space: jobs, template, wait: ifExists, limit, operation, receipt };
     const { found } = await advanceUntil(node, bare.call(methods.take, ask));
     t.is(found.length, 1);
     receipt = { sequence: at + 1, tupleId: found[0]?.tupleId ?? 0 };

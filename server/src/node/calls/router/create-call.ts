@@ -319,11 +319,11 @@ function take(making: Making, request: TakeRequest): Call | Failure {
     return run(making, takeAcross(ownTransaction(making, waitMs), kept(request)));
   const partitions =
     partition === undefined ? target.partitions : [space.lineage.heirOf(partition)];
-  const holders = request.receipt && space.lineage.holdersOfTuple(request.receipt.tuple);
+  const { receipt } = request;
   return takeCall(maker.ports, number, {
     operation,
     partitions,
-    receipt: holders?.length === 1 && holders[0] === partitions[0] ? request.receipt : undefined,
+    receipt: receipt && { ...receipt, holders: space.lineage.holdersOfTuple(receipt.tuple) ?? [] },
     query: {
       space: space.id,
       template: target.template,

@@ -15,6 +15,7 @@ export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
   const { template, max, min, order, claim } = request;
   const search = { space: own.space, template, max, min, waitMs: 0, order, takes: true, claim };
   const beganMs = own.nowMs - (request.waitedMs ?? 0);
+  yield* acknowledge(request);
   for (;;) {
     // The last search must not pass over a match that an earlier waiter may still leave.
     const willWait = own.waitMs > 0;
@@ -48,6 +49,13 @@ export function* takeAcross(own: OwnTransaction, request: TakeRequest): Calls {
   }
 }
 
+/** K2: the tuple of the receipt can hold back matches. The client repeats the receipt, so a failure does not matter. */
+function* acknowledge({ operation, receipt }: TakeRequest): Calls<void> {
+  if (receipt === undefined || operation?.kind !== 'session') return;
+  const { session, lowWatermark } = operation;
+  yield* perform({ kind: 'acknowledge', session, lowWatermark, receipts: [receipt], returned: [] });
+}
+
 /** Undefined if no tuple was handed over, because the reservations had ended. */
 function* handOver(
   own: OwnTransaction,
@@ -70,6 +78,7 @@ function* handOver(
     space: own.space,
     partition: read.partition,
     reservedBy: read,
+    receipt: undefined,
     max: read.taken,
     min: min > 1 ? read.taken : 1,
     waitMs: 0,

@@ -27,8 +27,12 @@ export interface Taking {
   readonly waitedMs?: number | undefined;
   /** See Take. */
   readonly reservedBy?: ReadId | undefined;
-  /** See Take. Only if there is a single partition, which has that tuple. */
-  readonly receipt?: Receipt | undefined;
+  readonly receipt?: CarriedReceipt | undefined;
+}
+
+/** K2: the receipt of an earlier take, with the partitions that can have its tuple. */
+export interface CarriedReceipt extends Receipt {
+  readonly holders: readonly PartitionId[];
 }
 
 /**
@@ -44,7 +48,7 @@ export class DirectTake implements Call {
   readonly #reservedBy: ReadId | undefined;
   readonly #beganMs: number | undefined;
   /** Undefined once a leader has confirmed it. */
-  #receipt: Receipt | undefined;
+  #receipt: CarriedReceipt | undefined;
   #confirmsReceipt = false;
   /** The epoch of the leader that has the take. Undefined if none has it. */
   #epoch: Term | undefined;
@@ -76,7 +80,7 @@ export class DirectTake implements Call {
         this.#ports.answer(this.#number, stopped(message.why, message.partition));
         return;
       case 'done':
-        this.#confirmsReceipt = true;
+        this.#confirmsReceipt ||= this.#receipt?.holders.length === 1;
         this.#receipt = undefined;
         return;
       case 'result':
@@ -160,7 +164,7 @@ export class DirectTake implements Call {
       direct: true,
       waitEnded: this.#isWaitEnded,
       reservedBy: this.#reservedBy,
-      receipt: this.#receipt,
+      receipt: receiptFor(this.#partition, this.#receipt),
     });
   }
 
@@ -172,6 +176,15 @@ export class DirectTake implements Call {
       cancelled: this.#isCancelled,
     });
   }
+}
+
+/** A partition that may have the tuple must get its receipt, because that tuple can hold back the matches of the take. */
+export function receiptFor(
+  partition: PartitionId,
+  carried: CarriedReceipt | undefined,
+): Receipt | undefined {
+  if (!carried?.holders.includes(partition)) return undefined;
+  return { sequence: carried.sequence, tuple: carried.tuple };
 }
 
 /** When the wait of a new take begins, in whole ms, which V8 stores in less memory. Undefined if it does not wait. */

@@ -14,7 +14,14 @@ import type { Result } from '../../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../context/call.ts';
 import { compareRanks } from '../context/compare-ranks.ts';
 import type { Answer } from '../context/request.ts';
-import { queryAfter, type Taking, takenAnswer, waitBegin } from './direct-take.ts';
+import {
+  type CarriedReceipt,
+  queryAfter,
+  receiptFor,
+  type Taking,
+  takenAnswer,
+  waitBegin,
+} from './direct-take.ts';
 
 // A waiting call stores one number per partition. To save memory, the number contains these bits.
 /** C4: the partition had no match at some moment during this call. */
@@ -50,6 +57,7 @@ export class OfferedTake implements Call {
   /** The state bits of each partition. */
   readonly #bits: number[];
   readonly #beganMs: number | undefined;
+  readonly #receipt: CarriedReceipt | undefined;
   /** C6: the best offer so far, while other partitions may have better ones. */
   #best: Offer | undefined;
   #cancelTimer: Cancel | undefined;
@@ -74,6 +82,7 @@ export class OfferedTake implements Call {
     this.#epochs = partitions.map((each) => ports.epochOf(each));
     this.#bits = partitions.map(() => 0);
     this.#beganMs = waitBegin(ports, taking);
+    this.#receipt = taking.receipt;
     this.#isWaitEnded = !taking.waits;
   }
 
@@ -324,6 +333,7 @@ export class OfferedTake implements Call {
       query,
       direct: false,
       waitEnded: this.#isWaitEnded,
+      receipt: receiptFor(to, this.#receipt),
     });
   }
 
