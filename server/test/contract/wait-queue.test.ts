@@ -217,6 +217,32 @@ const situations: readonly Situation[] = [
     },
   },
   {
+    title: 'a waiter keeps its turn through the conflict of a run that did not need its thing',
+    except: ['the server serves it without running a function', 'nothing is reserved for a retry'],
+    async run(t, market) {
+      const { space } = market;
+      const stale = new Barrier();
+      let runs = 0;
+      await market.finish(space.define('notice', { key: 1, unique: true }));
+      await market.join('first', {
+        needsNothing: async (tx) => {
+          runs += 1;
+          if (runs === 1 || (await tx.get('notice', 'closed')) === undefined) return false;
+          await stale.pass();
+          throw new Error('the shop is closed');
+        },
+      });
+      await market.join('second');
+      await market.finish(space.put(['notice', 'closed']));
+      await market.supply();
+      await market.until('the first has read the notice', () => stale.isReached);
+      await market.finish(space.delete(['notice', 'closed']));
+      stale.open();
+      await market.untilServed(1);
+      t.deepEqual(market.served, ['first']);
+    },
+  },
+  {
     title: 'a woken waiter that does not arrive is passed, and keeps its place',
     except: ['the server serves it without running a function', 'nothing is reserved for a retry'],
     async run(t, market) {

@@ -7,6 +7,7 @@ import { rejectionOfMemory } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { chargeOf } from '../context/message-bytes.ts';
 import { headStartMs } from './reruns.ts';
+import { lapseMsMax, lapseMsOf } from './stalled-worker-groups.ts';
 import { ownerOf, type TransactionWaiter, type Waker } from './transaction-waiter.ts';
 import type { WaitingTransactions } from './waiting-transactions.ts';
 
@@ -94,8 +95,20 @@ export class CallWaiters implements Waker {
     const age = this.#callers.get(waiter)?.age;
     const leave = (): void => this.#waiters.leave(waiter);
     this.#answer(waiter);
-    if (waiter.need !== undefined) parked.park(waiter, leave, { untilMs: nowMs + rerunMsMax });
+    if (waiter.need !== undefined) this.#awaitRerun(waiter);
     else parked.park(retryOf(waiter.space, age ?? 0), leave, { untilMs: nowMs + headStartMs });
+  }
+
+  /** Q2: its client may be gone, so it must not block others for long. */
+  #awaitRerun(waiter: TransactionWaiter): void {
+    const { parked, nowMs } = this.#context;
+    const after = (ms: number, run: () => void): void =>
+      parked.park(waiter, run, { untilMs: nowMs + ms });
+    after(lapseMsOf(waiter), () => {
+      if (!waiter.hasArrived) this.#waiters.passOver(waiter);
+    });
+    after(lapseMsMax, () => this.#waiters.passOver(waiter));
+    after(rerunMsMax, () => this.#waiters.leave(waiter));
   }
 
   stop(waiter: TransactionWaiter): void {

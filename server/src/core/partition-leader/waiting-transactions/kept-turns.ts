@@ -43,16 +43,14 @@ export class KeptTurns {
     });
   }
 
-  delete(keeper: TransactionWaiter): void {
+  end(keeper: TransactionWaiter): void {
+    keeper.isGone = true;
     this.#keepers.delete(keeper);
+    this.#turns.remove(keeper);
   }
 
   tick(nowMs: number): void {
-    for (const keeper of this.#keepers) {
-      if ((keeper.keepsUntilMs ?? nowMs) > nowMs) continue;
-      keeper.isGone = true;
-      this.#keepers.delete(keeper);
-      this.#turns.remove(keeper);
-    }
+    for (const keeper of this.#keepers)
+      if ((keeper.keepsUntilMs ?? nowMs) <= nowMs) this.end(keeper);
   }
 }

@@ -4,7 +4,7 @@
  *     queued ──▶ reserved ──▶ its commit, its next wait or the end of its job removes it
  *       ▲  ▲        │  │
  *       │  └────────┘  ▼        an earlier waiter or a change has taken its tuples, or its workers are stalled
- *       └────────── absent      its reservation has lapsed, until its transaction runs here again
+ *       └────────── absent      its reservation has lapsed, or its woken call is late, until its transaction runs here again
  */
 
 import type { Meter, Template } from '@tuplet/proto';

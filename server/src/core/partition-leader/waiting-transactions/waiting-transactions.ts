@@ -150,6 +150,13 @@ export class WaitingTransactions {
     this.#turns.wake(waiter);
   }
 
+  /** Call it when a woken call is late. It returns to its place when it runs here. A reservation lapses by itself. */
+  passOver(waiter: TransactionWaiter): void {
+    if (waiter.isGone) return;
+    for (const keeper of waiter.kept ?? []) this.#kept.end(keeper);
+    if (waiter.reservation === undefined) this.#turns.remove(waiter);
+  }
+
   /** Call it when a woken transaction has got its tuples elsewhere, or now lacks something else. */
   movedOn(space: SpaceId, place: Place): void {
     const waiter = this.get(space, ownerOf(place));
@@ -169,11 +176,9 @@ export class WaitingTransactions {
   }
 
   #remove(waiter: TransactionWaiter, waitsAgain: boolean): void {
-    for (const each of [waiter, ...(waiter.kept ?? [])]) {
-      each.isGone = true;
-      this.#kept.delete(each);
-      this.#turns.remove(each);
-    }
+    waiter.isGone = true;
+    this.#turns.remove(waiter);
+    for (const keeper of waiter.kept ?? []) this.#kept.end(keeper);
     if (waiter.share !== undefined) this.#shares.leave(waiter.share);
     waiter.unwatch?.();
     this.#periodic.delete(waiter);

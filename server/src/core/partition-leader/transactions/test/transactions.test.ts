@@ -778,6 +778,65 @@ test('Q2: a woken waiter keeps its place although its read must wait beyond its 
   t.deepEqual(answers(here), ['30 committed']);
 });
 
+function amountNeed(least: number, wanted = template('account', 'a', range(least))): Need {
+  return { ...needOf(wanted), takes: false, amount: { field: 2, delta: -least }, isStrict: true };
+}
+
+/** Call 6 lacks its amount, and blocks call 7. A change of another account has woken it, without a reservation. */
+function wokenBlocker(): [TestingPartition, Place] {
+  const here = newGroup(1);
+  define(here, 'account', { isUnique: true, forbidsOvertaking: true });
+  put(here, newTuple('account', 'a', 1), newTuple('account', 'b', 0));
+  const place = waitFor(here, 6, amountNeed(3), checkOf(here, { age: 6 }, 'b'));
+  waitFor(here, 7, amountNeed(1));
+  commit(here, 20, part(here, [setting(1, 'b')]));
+  answers(here);
+  return [here, place];
+}
+
+test('Q2: a woken call without a reservation blocks others while its read waits, but only for 8 s [16.5]', (t) => {
+  const [here, place] = wokenBlocker();
+  const there = newGroup(2);
+  define(there, 'account', { isUnique: true });
+  commit(there, 2, part(there, [setting(1)]), part(here, [setting(2, 'b')]));
+  send(there, here);
+  ask(here, { age: 6, place }, 'b');
+  here.pass(1_200);
+  t.deepEqual([found(here), answers(here)], [[], []]);
+  pass(7_000, here, there);
+  t.deepEqual(answers(here), ['7 CONFLICT']);
+});
+
+test('Q7: a woken call that is late loses its kept turn [16.5]', (t) => {
+  const here = newGroup(1);
+  define(here, 'account', { isUnique: true, forbidsOvertaking: true });
+  put(here, newTuple('account', 'a', 1), newTuple('account', 'b', 0));
+  const first = waitFor(here, 6, amountNeed(3));
+  waitFor(here, 7, amountNeed(1));
+  pass(20_000, here);
+  commit(here, 20, part(here, [setting(3)]));
+  checkOf(here, { age: 6, place: first });
+  const need = amountNeed(1, template('account', 'b', range(1)));
+  const place = { ...first, need, kept: [first.need] };
+  const wait = { call: 8, space: testSpace, age: 6, reads: [], waits: true, place };
+  here.receive(1, { kind: 'validate', ...wait });
+  commit(here, 21, part(here, [setting(1, 'b')]));
+  t.deepEqual(answers(here), ['20 committed', '21 committed', '6 CONFLICT', '8 CONFLICT']);
+  pass(1_100, here);
+  t.deepEqual(answers(here), ['7 CONFLICT']);
+});
+
+test('Q6: a new waiter finds a record that an earlier one no longer blocks [16.4]', (t) => {
+  const here = newGroup(1);
+  define(here, 'account', { isUnique: true, forbidsOvertaking: true });
+  waitFor(here, 6, amountNeed(5, template('account', any, range(5), 'red')));
+  put(here, ...Array.from({ length: 20 }, (_, key) => newTuple('account', key, 3, 'red')));
+  commit(here, 20, part(here, [putting(newTuple('account', 4, 3, 'blue'))]));
+  waitFor(here, 7, amountNeed(3, template('account', any, range(3), any)));
+  pass(100, here);
+  t.deepEqual(answers(here), ['20 committed', '7 CONFLICT']);
+});
+
 test('Q4: the readers of a record that forbids overtaking are woken one at a time [16.4]', (t) => {
   const here = newGroup(1);
   define(here, 'account', { isUnique: true, forbidsOvertaking: true });

@@ -61,7 +61,10 @@ function validateCall(
   const rejection = space.rejectionOfReads(transaction.reads, 'transaction.checks');
   if (isFailure(targets) || rejection !== undefined) return rejection ?? (targets as Failure);
   const reads = space.atHeirs(transaction.reads);
-  if (place !== undefined && !waits) leaveUnused(ports, number, space, place, reads);
+  const answer = (_: number, outcome: Answer): void => {
+    if (place !== undefined && !isFailure(outcome)) leaveUnused(ports, number, space, place, reads);
+    ports.answer(number, outcome);
+  };
   const asked = {
     space: space.id,
     age,
@@ -74,7 +77,8 @@ function validateCall(
     spansPartitions:
       (place && place.need.count > 1 && targets[0]?.partitions.length !== 1) || undefined,
   };
-  return new ValidateCall(ports, number, asked, partitionsOf(targets));
+  const itsPorts = place === undefined || waits ? ports : { ...ports, answer };
+  return new ValidateCall(itsPorts, number, asked, partitionsOf(targets));
 }
 
 /** Only the home gets the commit. It asks the other partitions. */
@@ -167,7 +171,7 @@ function conclude(
       space.id,
       reads.filter(({ partition }) => partition !== home),
     );
-  // The wait of a job ends in the log.
+  // A job needs no such message, because this commit ends its wait (A1).
   if (!isFailure(answer) && place?.isJob === false && last?.part.change.kind === 'commit')
     leaveUnused(ports, number, space, place, last.part.change.parts);
   // X5: a resent completion conflicts with its own first attempt. Check the claim before reporting CONFLICT, or the
