@@ -4,7 +4,7 @@ import asyncio
 import math
 import pickle
 from dataclasses import InitVar, dataclass, make_dataclass, replace
-from typing import Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal, NewType, Union
 
 import pytest
 
@@ -230,24 +230,23 @@ async def test_fields_can_have_aliases_and_other_annotations_can_be_undefined(sp
 
 type Many[T] = list[T]
 type Pair[T] = tuple[T, T]
+type Table[K, V = Pair[int]] = dict[K, V]
+type OneOf[*Ts] = list[Union[*Ts]]  # noqa: UP007
+Json = Union[int, list["Json"]]  # noqa: UP007
 
 
-async def test_a_generic_alias_or_an_undefined_name_cannot_hide_a_class(space):
-    @dataclass
-    class Scores:
-        all: Many[int]
+@pytest.mark.parametrize("hint", [Many[int], list[Json], list[OneOf[int, str]]])
+async def test_a_field_can_have_a_generic_or_recursive_alias(space, hint):
+    cls = make_dataclass("Scores", [("all", hint)], module=__name__)
+    await space.define(cls)
+    await space.write(cls([1]))
+    assert await space.take(where(cls)) == cls([1])
 
-    @dataclass
-    class Pairs:
-        all: list[Pair[int]]
 
-    @dataclass
-    class Points:
-        all: list[Undefined]  # noqa: F821
-
-    await space.define(Scores)
-    await space.write(Scores([1]))
-    assert await space.take(where(Scores)) == Scores([1])
-    for cls in (Pairs, Points):
-        with pytest.raises(TypeError, match="cannot store"):
-            await space.define(cls)
+@pytest.mark.parametrize(
+    "hint",
+    [Pair[int], Table[str], OneOf[int, set], NewType("Span", tuple), "Undefined"],
+)
+async def test_an_alias_or_an_undefined_name_cannot_hide_a_class(space, hint):
+    with pytest.raises(TypeError, match="cannot store"):
+        await space.define(make_dataclass("Shapes", [("all", list[hint])], module=__name__))

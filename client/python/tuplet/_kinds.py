@@ -11,6 +11,7 @@ from typing import (
     Annotated,
     Any,
     Literal,
+    NewType,
     TypeAliasType,
     TypeVar,
     Union,
@@ -49,6 +50,8 @@ def definitions_of(cls: Any) -> list[dict[str, Any]]:
     names = [field.name for field in dataclasses.fields(cls)]
     # The type of a ClassVar may only exist for type checkers.
     hinted = get_type_hints(cls, format=Format.FORWARDREF)
+    for name in names:
+        _check_names(cls, name, hinted[name])
     return [{"name": x, **_kind(f"{cls.__name__}.{x}", hinted[x], _DATACLASS_TYPES)} for x in names]
 
 
@@ -67,17 +70,30 @@ def check_condition(cls: type, position: int, condition: object) -> None:
         raise TupletError("FIELD_MISMATCH", text, "Correct the template.")
 
 
+def _check_names(cls: type, field: str, hint: Any) -> None:
+    """Raises TypeError if a name is undefined. Defined names remain where an alias recurs."""
+    if isinstance(hint, ForwardRef):
+        name = hint.__forward_arg__
+        if not any(hasattr(sys.modules.get(base.__module__), name) for base in cls.__mro__):
+            raise TypeError(f"cannot store {cls.__name__}.{field}: {name} is not defined")
+    for each in get_args(hint):
+        _check_names(cls, field, each)
+
+
 def _without_alias(hint: Any) -> Any:
-    """What a `type` statement stands for, with the arguments of a generic one filled in."""
+    """What a `type` statement stands for. An alias with variadic parameters stays as it is."""
     alias = get_origin(hint) or hint
     if not isinstance(alias, TypeAliasType):
         return hint
-    given = dict(zip(alias.__type_params__, get_args(hint), strict=False))
+    if not all(isinstance(each, TypeVar) for each in alias.__type_params__):
+        return hint
+    given = {x: x.__default__ if x.has_default() else Any for x in alias.__type_params__}
+    given.update(zip(alias.__type_params__, get_args(hint), strict=False))
     value = alias.__value__
     if isinstance(value, TypeVar):
-        value = given.get(value, Any)
+        value = given[value]
     elif given and (parameters := getattr(value, "__parameters__", ())):
-        value = value[tuple(given.get(each, Any) for each in parameters)]
+        value = value[tuple(given[each] for each in parameters)]
     return _without_alias(value)
 
 
@@ -96,14 +112,14 @@ def _kind(name: str, hint: Any, known: str) -> dict[str, Any]:
 
 def _loses_class(hint: Any, seen: tuple[Any, ...] = ()) -> bool:
     """Whether a value inside a dataclass's list or dict would be read back as a plain one."""
-    origin = get_origin(hint) or hint
-    if isinstance(origin, TypeAliasType):
-        return hint not in seen and _loses_class(_without_alias(hint), (*seen, hint))
-    # Only classes are imported just for type checkers.
-    if isinstance(origin, ForwardRef):
-        return True
+    origin, inner = get_origin(hint) or hint, get_args(hint)
+    if isinstance(origin, TypeAliasType) and origin not in seen:
+        defaults = [each.__default__ for each in origin.__type_params__[len(inner) :]]
+        inner, seen = (*inner, *defaults, origin.__value__), (*seen, origin)
+    elif isinstance(origin, NewType):
+        inner = (origin.__supertype__,)
     is_class = dataclasses.is_dataclass(origin) or is_model(origin) or origin in (tuple, set)
-    return is_class or any(_loses_class(each, seen) for each in get_args(hint))
+    return is_class or any(_loses_class(each, seen) for each in inner)
 
 
 def _strings(values: list[str]) -> dict[str, Any]:
