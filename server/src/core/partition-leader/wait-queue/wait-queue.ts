@@ -84,8 +84,8 @@ export class WaitQueue {
   readonly #byQueue = new SetMap<Queue, Lane>();
   readonly #byShare = new SetMap<FairShare, Lane>();
   readonly #blocking = new Set<Lane>();
-  /** The lanes that have blocked a tuple since its last offer. Each also has the tuple in `blocked`. */
-  readonly #blockers = new SetMap<TupleId, Lane>();
+  /** The lanes that have blocked a tuple since its last offer. Each also has the tuple in `blocked`. Sets would need thrice the memory. */
+  readonly #blockers = new Map<TupleId, readonly Lane[]>();
   readonly #needingSeveral = new Set<Lane>();
   /** The waiters whose record could not be offered to all others. */
   readonly #cutShort = new WeakSet<Waiter>();
@@ -266,7 +266,7 @@ export class WaitQueue {
     const { state, locks } = this.#context;
     const row = state.tuples.rowOf(tuple);
     // The tuple may have changed, so that they no longer want it.
-    if (this.#blockers.size > 0) this.#blockers.take(tuple);
+    if (this.#blockers.size > 0) this.#blockers.delete(tuple);
     const bytes = locks.isTaken(tuple) ? undefined : this.#bytesOf(row);
     if (bytes === undefined) return;
     const isStrict = this.isStrict(row);
@@ -350,9 +350,9 @@ export class WaitQueue {
 
   /** Whether an earlier waiter is known to block a tuple for this one. The tuple is offered again when that waiter leaves. */
   isBlocked({ lane, demand }: Waiter, tuple: TupleId): boolean {
-    for (const each of this.#blockers.get(tuple))
-      if ((each.demand & demand) !== 0n && precedes(each, lane)) return true;
-    return false;
+    const isInTheWay = (each: Lane): boolean =>
+      (each.demand & demand) !== 0n && precedes(each, lane);
+    return this.#blockers.get(tuple)?.some(isInTheWay) === true;
   }
 
   /** Whether the definition of a tuple forbids overtaking. */
@@ -462,19 +462,21 @@ export class WaitQueue {
     lane.blocked = blocked;
     lane.blocksSinceMs ??= nowMs;
     this.#blocking.add(lane);
-    this.#blockers.add(tuple, lane);
+    const others = this.#blockers.get(tuple) ?? [];
+    if (!others.includes(lane)) this.#blockers.set(tuple, others.concat(lane));
     if (blocked.has(tuple) || blocked.add(tuple).size % pruneEvery !== 0) return;
     for (const each of blocked) {
       if (state.tuples.rowOf(each) !== noRow) continue;
       blocked.delete(each);
-      this.#blockers.delete(each, lane);
+      this.#blockers.delete(each);
     }
   }
 
   #unblock(lane: Lane): void {
     if (!this.#blocking.delete(lane)) return;
     for (const tuple of lane.blocked ?? []) {
-      this.#blockers.delete(tuple, lane);
+      // The next offer finds the other lanes again.
+      this.#blockers.delete(tuple);
       this.#context.freed.push(tuple);
     }
     lane.blocked = undefined;

@@ -107,7 +107,8 @@ export class CallWaiters implements Waker {
     after(lapseMsOf(waiter), () => {
       if (!waiter.hasArrived) this.#waiters.passOver(waiter);
     });
-    after(lapseMsMax, () => this.#waiters.passOver(waiter));
+    for (let ms = lapseMsMax; ms < rerunMsMax; ms += lapseMsMax)
+      after(ms, () => this.#waiters.passOver(waiter));
     after(rerunMsMax, () => this.#waiters.leave(waiter));
   }
 

@@ -15,6 +15,7 @@ import type {
   CountRequest,
   GetRequest,
   ReadRequest,
+  Receipt,
   Request,
   TakeRequest,
 } from './context/request.ts';
@@ -50,7 +51,7 @@ import { TransactionRead } from './reads/transaction-read.ts';
 import type { NodeSessions } from './sessions/node-sessions.ts';
 import { AcknowledgeCall, type Acknowledged, HomeCall } from './sessions/session-calls.ts';
 import { WatchClaimCall } from './sessions/watch-claim.ts';
-import { DirectTake, type Taking } from './takes/direct-take.ts';
+import { type CarriedReceipt, DirectTake, type Taking } from './takes/direct-take.ts';
 import { OfferedTake } from './takes/offered-take.ts';
 import { SessionlessTake } from './takes/sessionless-take.ts';
 import { commitCall } from './transactions/commit.ts';
@@ -315,15 +316,15 @@ function take(making: Making, request: TakeRequest): Call | Failure {
     return reservationMerged;
   // Semantics 3.34: these takes must collect matches from all partitions. Others can use the best single offer.
   const wantsAll = min > 1 || (max > 1 && waitMs === 0 && claim === undefined);
-  if (wantsAll && partition === undefined && target.partitions.length > 1)
-    return run(making, takeAcross(ownTransaction(making, waitMs), kept(request)));
   const partitions =
     partition === undefined ? target.partitions : [space.lineage.heirOf(partition)];
-  const { receipt } = request;
+  const receipt = request.receipt && carried(space, request.receipt, partitions);
+  if (wantsAll && partitions.length > 1)
+    return run(making, takeAcross(ownTransaction(making, waitMs), { ...kept(request), receipt }));
   return takeCall(maker.ports, number, {
     operation,
     partitions,
-    receipt: receipt && { ...receipt, holders: space.lineage.holdersOfTuple(receipt.tuple) ?? [] },
+    receipt,
     query: {
       space: space.id,
       template: target.template,
@@ -338,6 +339,16 @@ function take(making: Making, request: TakeRequest): Call | Failure {
     waitedMs: request.waitedMs,
     reservedBy,
   });
+}
+
+/** Undefined if none of the take's partitions can have the tuple. */
+function carried(
+  { lineage }: RoutedSpace,
+  receipt: Receipt,
+  partitions: readonly PartitionId[],
+): CarriedReceipt | undefined {
+  const holders = lineage.holdersOfTuple(receipt.tuple);
+  return holders?.some((each) => partitions.includes(each)) ? { ...receipt, holders } : undefined;
 }
 
 /** Adds the default of the space to the options of a claim. */

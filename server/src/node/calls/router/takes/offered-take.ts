@@ -57,7 +57,8 @@ export class OfferedTake implements Call {
   /** The state bits of each partition. */
   readonly #bits: number[];
   readonly #beganMs: number | undefined;
-  readonly #receipt: CarriedReceipt | undefined;
+  /** Names only the holders that have not confirmed it. */
+  #receipt: CarriedReceipt | undefined;
   /** C6: the best offer so far, while other partitions may have better ones. */
   #best: Offer | undefined;
   #cancelTimer: Cancel | undefined;
@@ -99,6 +100,12 @@ export class OfferedTake implements Call {
         return;
       case 'stop':
         this.#finish(stopped(message.why, message.partition));
+        return;
+      case 'done':
+        this.#receipt &&= {
+          ...this.#receipt,
+          holders: this.#receipt.holders.filter((each) => each !== message.partition),
+        };
         return;
       case 'offer':
         this.#offer(message);

@@ -61,10 +61,6 @@ function validateCall(
   const rejection = space.rejectionOfReads(transaction.reads, 'transaction.checks');
   if (isFailure(targets) || rejection !== undefined) return rejection ?? (targets as Failure);
   const reads = space.atHeirs(transaction.reads);
-  const answer = (_: number, outcome: Answer): void => {
-    if (place !== undefined && !isFailure(outcome)) leaveUnused(ports, number, space, place, reads);
-    ports.answer(number, outcome);
-  };
   const asked = {
     space: space.id,
     age,
@@ -77,8 +73,13 @@ function validateCall(
     spansPartitions:
       (place && place.need.count > 1 && targets[0]?.partitions.length !== 1) || undefined,
   };
-  const itsPorts = place === undefined || waits ? ports : { ...ports, answer };
-  return new ValidateCall(itsPorts, number, asked, partitionsOf(targets));
+  if (place === undefined || waits)
+    return new ValidateCall(ports, number, asked, partitionsOf(targets));
+  const answer = (_: number, outcome: Answer): void => {
+    if (!isFailure(outcome)) leaveUnused(ports, number, space, place, reads);
+    ports.answer(number, outcome);
+  };
+  return new ValidateCall({ ...ports, answer }, number, asked, []);
 }
 
 /** Only the home gets the commit. It asks the other partitions. */
