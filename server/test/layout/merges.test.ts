@@ -5,6 +5,7 @@ import { templateBytes } from '@tuplet/client/internal';
 import { decodeTuple, encodeValue } from '@tuplet/proto';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
+import type { Row } from '../../src/core/partition/store/rows.ts';
 import { startNode } from '../../src/lifecycle/node.ts';
 import { startTestNode, type TestNode } from '../../src/lifecycle/test-node.ts';
 import {
@@ -17,6 +18,7 @@ import {
 } from '../contract/house.ts';
 import { BareClient, methods } from '../gateway/client.ts';
 import { churned } from './churn.ts';
+import { splitAt } from './cuts.ts';
 
 const isFull = process.env['FULL_LENGTH'] === 'on';
 const users = ['user', m.int, m.rest] as const;
@@ -126,6 +128,36 @@ test('a position continues with the next event, also inside a commit, through sp
     await changes[(turn++ - 1) % 2]?.();
   }
   t.deepEqual(sorted(got), numbers(40));
+});
+
+test('a stream that resumes after two merges does not list a finished partition again [8.12]', async (t) => {
+  const house = await start(t);
+  const { client, node, server, mergeAll } = house;
+  await client.admin.createSpace('spread', { spread: true });
+  const space = client.space('spread');
+  await space.writeMany(numbers(30).map((at) => [`tag-${at}`, at]));
+  const { partition, tuples } = server.states()[0] ?? t.fail();
+  const slots = numbers(30).map((row) => tuples.rows.slot(row as Row));
+  const [middle, last] = [10, 20].map((at) => slots.toSorted((one, other) => one - other)[at]);
+  // The second cut also covers the slots that the first one has moved.
+  for (const slot of [last, middle]) await splitAt(house, partition, { slot: slot ?? t.fail() });
+  const long = `tag-${slots.indexOf(middle ?? t.fail())}`;
+  await space.writeMany(numbers(1_000).map((at) => [long, 30 + at]));
+  await space.writeMany(numbers(1_000).map((at) => [long, 1_030 + at]));
+  // Ids follow the clock, so each partition then has a tuple beyond the position.
+  await node.advance(1_000);
+  await space.writeMany(numbers(30).map((at) => [`tag-${at}`, 2_030 + at]));
+  const got: unknown[] = [];
+  const read = async (from: string, count: number): Promise<string> => {
+    await using events = space.notify([m.string, m.int], { from });
+    for await (const { kind, tuple } of events)
+      if (kind === 'synced' || got.push(tuple?.[1]) === count) break;
+    return events.position ?? t.fail();
+  };
+  const position = await read('all', 1_500);
+  await mergeAll();
+  await read(position, Number.POSITIVE_INFINITY);
+  t.deepEqual([got.length, new Set(got).size], [2_060, 2_060]);
 });
 
 test('the history has each job once, whether it has ended before or after a merge [6.6]', async (t) => {

@@ -320,8 +320,8 @@ export class NotifyStream {
         const place = { ...child.place, revision: 0 as LogIndex, layout: merge.layout - 1 };
         this.#open(merge.split.parent, place);
       }
-      // While it lists, the parent needs to know how far the child has come.
-      if (parent === undefined || (isListed(parent) && isListed(child))) this.#remove(child);
+      // The parent needs to know how far the child has listed. Even a finished parent lists again after an earlier merge.
+      if (parent === undefined || this.#readings.every(isListed)) this.#remove(child);
       this.#woken.add(merge.split.parent);
       return undefined;
     }
