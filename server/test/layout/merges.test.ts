@@ -160,6 +160,26 @@ test('a stream that resumes after two merges does not list a finished partition 
   t.deepEqual([got.length, new Set(got).size], [2_060, 2_060]);
 });
 
+test('a stream never waits for a merged partition that was removed [8.3, 8.9]', async (t) => {
+  const { node, space, server, split, mergeAll } = await start(t);
+  await using early = space.notify(users);
+  await early.ready;
+  const from = early.position ?? t.fail();
+  await early.return();
+  await split('user');
+  await mergeAll();
+  await using running = space.notify(users);
+  await running.ready;
+  await node.advance(10 * 60_000);
+  while (server.states().length > 1) await node.advance(1_000);
+  await using oldest = space.notify(users, { from: 'oldest' });
+  await oldest.ready;
+  await space.write(['user', 1]);
+  for (const events of [oldest, running])
+    t.like(await events.next(), { value: { tuple: ['user', 1] } });
+  t.like(await t.throwsAsync(space.notify(users, { from }).ready), { reason: 'CURSOR_COMPACTED' });
+});
+
 test('the history has each job once, whether it has ended before or after a merge [6.6]', async (t) => {
   const { client, space, node, split, mergeAll } = await start(t);
   await client.admin.setSpaceQuotas('jobs', { keepDone: '30d' });

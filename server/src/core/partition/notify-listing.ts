@@ -49,7 +49,7 @@ export function readNext(
   const hasMissedMerge = after.layout < state.family.forgottenLayout && !beginsAtMerge(after);
   if (hasMissedMerge && !needsEvents) return { kind: 'compacted' };
   const change = nextChange(state, after.layout);
-  const hasMerge = state.family.merges.some(({ layout }) => layout === after.layout + 1);
+  const hasMerge = state.family.recentMerges.some(({ layout }) => layout === after.layout + 1);
   if (beginsAtMerge(after) && state.family.layout > after.layout && !hasMerge)
     return { kind: 'compacted' };
   if (change !== undefined) {
@@ -79,11 +79,13 @@ function nextChange(
   layout: number,
 ): Extract<NextRead, { readonly kind: 'split' | 'merge' }> | undefined {
   if (family.layout <= layout) return undefined;
-  const undone = family.merges.flatMap(({ split }) => (split.parent === partition ? split : []));
+  const undone = family.recentMerges.flatMap(({ split }) =>
+    split.parent === partition ? split : [],
+  );
   const [split] = [...family.children, ...undone]
     .filter((each) => each.layout > layout)
     .sort((one, other) => one.layout - other.layout);
-  const merge = family.merges.find((each) => each.layout > layout);
+  const merge = family.recentMerges.find((each) => each.layout > layout);
   if (merge !== undefined && merge.layout < (split?.layout ?? Number.POSITIVE_INFINITY))
     return { kind: 'merge', merge };
   return split && { kind: 'split', split };

@@ -24,11 +24,11 @@ export class Family {
   splits: readonly Split[];
   /** Its own splits. */
   children: readonly Split[] = [];
-  /** The recent merges of its children, and at last its own. The oldest first. */
+  /** The recent merges of its children, and at last its own. The oldest first. The last one stays, because the map may lack it. */
   merges: readonly Merge[];
   /** The layout that its last split or merge has created, or else its birth. */
   layout: number;
-  /** The layout of the newest merge that was dropped from `merges`. 0: none. */
+  /** The layout of the newest merge that streams can no longer follow. 0: none. */
   forgottenLayout: number;
   /** The split that has created it. Undefined for an initial partition. */
   readonly birth: Split | undefined;
@@ -70,17 +70,22 @@ export class Family {
     this.layout = merge.layout;
   }
 
-  /** When the oldest merge happened that it can forget, or Infinity. The map may not have its last change yet. */
+  /** The merges that streams can follow, the oldest first. The child of an earlier one may have been removed. */
+  get recentMerges(): readonly Merge[] {
+    return this.merges[0]?.layout === this.forgottenLayout ? this.merges.slice(1) : this.merges;
+  }
+
+  /** When the oldest merge of a child happened that it has not forgotten, or Infinity. */
   get oldestMergeMs(): number {
-    const [oldest] = this.merges;
-    return oldest && oldest.layout < this.layout ? oldest.timestampMs : Number.POSITIVE_INFINITY;
+    const [oldest] = this.recentMerges;
+    return oldest && oldest !== this.closing ? oldest.timestampMs : Number.POSITIVE_INFINITY;
   }
 
   /** Forgets that merge, if it has happened until this time. Returns it. */
   forgetMerge(untilMs: TimestampMs): Merge | undefined {
     if (this.oldestMergeMs > untilMs) return undefined;
-    const [oldest] = this.merges;
-    this.merges = this.merges.slice(1);
+    const [oldest, ...later] = this.recentMerges;
+    this.merges = later.length > 0 ? later : this.merges.slice(-1);
     this.forgottenLayout = oldest?.layout ?? 0;
     return oldest;
   }
