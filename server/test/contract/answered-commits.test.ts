@@ -122,7 +122,8 @@ test.serial(
 test.serial(
   'a waiting claim gets the urgent job of a commit when a limit admits one [7.11]',
   async (t) => {
-    const house = await startHouse(t);
+    const needsOneLayout = 'it holds back the messages that a merge needs';
+    const house = await startHouse(t, { needsOneLayout });
     const { space, node } = house;
     await space.define('job', { key: 1, unique: true, priority: 2, concurrency: { total: 1 } });
     await space.writeMany([1, 2].map((id) => ['job', id, 0]));

@@ -505,6 +505,7 @@ test('a transaction cannot take a job that it has cancelled [15.12]', async (t) 
 test('a transaction finds a tuple behind thousands of jobs with steps [5.22]', async (t) => {
   const { space } = await startHouse(t, {
     needsOneNode: 'the limit of a search is for one partition',
+    needsOneLayout: 'each new map makes the SDK resend its thousands of calls',
   });
   const any = ['job', m.int] as const;
   for (let batch = 0; batch < 5; batch += 1)

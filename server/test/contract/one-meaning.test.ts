@@ -549,14 +549,20 @@ test('a delete with a wrong field removes nothing in other partitions [7.16]', a
   t.is(await space.delete(m.union(...numbers(8).map((at) => [`tag ${at}`, m.int] as const))), 8);
 });
 
-both('the rate of a key remembers the takes from before a split [7.9]', async (t, bed) => {
-  const { space } = bed;
-  await space.define('job', { key: 1, rate: { perKey: '1/h' } });
-  await space.writeMany(numbers(24).map((at) => ['job', at % 12]));
-  t.is((await space.takeMany(['job', m.int])).length, 12);
-  await bed.spread('job');
-  t.deepEqual(await space.takeMany(['job', m.int]), []);
-});
+both(
+  'the rate of a key remembers the takes from before a split [7.9]',
+  async (t, bed) => {
+    const { space } = bed;
+    await space.define('job', { key: 1, rate: { perKey: '1/h' } });
+    await space.writeMany(numbers(24).map((at) => ['job', at % 12]));
+    t.is((await space.takeMany(['job', m.int])).length, 12);
+    await bed.spread('job');
+    t.deepEqual(await space.takeMany(['job', m.int]), []);
+  },
+  {
+    needsOneLayout: 'a take that a split makes fail has used up the rate of its tuples (6.17, 7.9)',
+  },
+);
 
 both('a wait from before a split removes the match that wakes it [5.32]', async (t, bed) => {
   const { space, node } = bed;

@@ -1,7 +1,7 @@
 /** Writes and takes that are sent together share log entries, and each keeps its own outcome (decision 0036). */
 import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises';
 import { t as m, metaOf, type TupletError } from '@tuplet/client';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { methods } from '../gateway/client.ts';
 import { template } from '../router/bench.ts';
 import {
@@ -9,6 +9,7 @@ import {
   BareSession,
   exactQuotas,
   type House,
+  type HouseOptions,
   splitTag,
   startHouse,
 } from './house.ts';
@@ -30,8 +31,9 @@ async function entriesFor({ server }: House, run: () => Promise<unknown>): Promi
 }
 
 /** A house whose client has opened its sessions. */
-async function warmHouse(t: Parameters<typeof startHouse>[0]): Promise<House> {
-  const house = await startHouse(t, { needsOneNode: 'it counts the entries of this process' });
+async function warmHouse(t: ExecutionContext, options: HouseOptions = {}): Promise<House> {
+  const needsOneNode = 'it counts the entries of this process';
+  const house = await startHouse(t, { needsOneNode, ...options });
   await house.space.writeMany([
     ['task', 0],
     ['task', 0],
@@ -152,7 +154,8 @@ test('takes that find too few tuples wait for more, in their order [4.4]', async
 });
 
 test('aborting one of several takes loses no tuple, and ends no other take [4.4]', async (t) => {
-  const { space } = await warmHouse(t);
+  const needsOneLayout = 'a take that is cancelled during a split has no definite outcome';
+  const { space } = await warmHouse(t, { needsOneLayout });
   for (const stock of [0, 1, 2, 3]) {
     for (const id of numbers(stock)) await space.write(['task', id]);
     const controller = new AbortController();

@@ -711,7 +711,9 @@ testInLayouts(
 );
 
 test('a take gets its minimum, even if that needs several answers [15.10]', async (t) => {
-  const { space } = await startHouse(t);
+  const needsOneLayout =
+    'churn keeps trying to merge its large tuples, and each attempt is a conflict';
+  const { space } = await startHouse(t, { needsOneLayout });
   for (const _ of range(6)) await space.write(['film', new Uint8Array(900_000)]);
   await space.writeMany(['high', 'low', 'low'].map((tag) => [tag]));
   const taken = await space.transact(
