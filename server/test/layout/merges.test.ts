@@ -2,7 +2,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { t as m, type Space } from '@tuplet/client';
 import { templateBytes } from '@tuplet/client/internal';
-import { decodeTuple, encodeValue } from '@tuplet/proto';
+import { decodeTuple, encodeValue, partitionOfId } from '@tuplet/proto';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import type { Row } from '../../src/core/partition/store/rows.ts';
@@ -178,6 +178,44 @@ test('a stream never waits for a merged partition that was removed [8.3, 8.9]', 
   for (const events of [oldest, running])
     t.like(await events.next(), { value: { tuple: ['user', 1] } });
   t.like(await t.throwsAsync(space.notify(users, { from }).ready), { reason: 'CURSOR_COMPACTED' });
+});
+
+test('a stream of the oldest events leaves out merged partitions that keep only a history [8.3, 8.16]', async (t) => {
+  const { node, client, space, split, mergeAll } = await start(t);
+  await client.admin.setSpaceQuotas('jobs', { keepDone: '30d' });
+  await split('user');
+  await space.writeMany(numbers(30).map((id) => ['user', id]));
+  for (const id of numbers(30)) await (await space.claim(['user', id])).complete();
+  await mergeAll();
+  await node.advance(30 * 60_000);
+  await using oldest = space.notify(users, { from: 'oldest' });
+  await oldest.ready;
+  const from = oldest.position ?? t.fail();
+  await space.write(['user', 99]);
+  t.like(await oldest.next(), { value: { tuple: ['user', 99] } });
+  await using resumed = space.notify(users, { from, sync: true });
+  t.like(await resumed.next(), { value: { tuple: ['user', 99] } });
+  t.like(await resumed.next(), { value: { kind: 'synced' } });
+});
+
+test('a listing restarts if another partition has got the number of its own [8.14, 8.15]', async (t) => {
+  const { node, client, space, server, mergeAll } = await start(t);
+  const { child } = await client.admin.splitPartition({ space: 'jobs', tag: 'user' });
+  const ids = await space.writeMany(numbers(10).map((id) => ['user', id]));
+  const moved = ['user', ids.findIndex((id) => partitionOfId(id) === child)] as const;
+  await using first = space.notify(moved, { from: 'all' });
+  await first.ready;
+  const from = first.position ?? t.fail();
+  await first.return();
+  await mergeAll();
+  await node.advance(10 * 60_000);
+  while (server.states().length > 1) await node.advance(1_000);
+  await client.admin.createSpace('other');
+  await client.space('other').define('mail', { key: 1 });
+  t.like(await client.admin.splitPartition({ space: 'other', tag: 'mail' }), { child });
+  await using resumed = space.notify(moved, { from });
+  t.like(await resumed.next(), { value: { kind: 'restarted' } });
+  t.like(await resumed.next(), { value: { kind: 'present', tuple: [...moved] } });
 });
 
 test('the history has each job once, whether it has ended before or after a merge [6.6]', async (t) => {

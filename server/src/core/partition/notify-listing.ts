@@ -40,6 +40,9 @@ export function readNext(
   [countMax, bytesMax]: readonly [number, number],
 ): NextRead {
   if (state.isTainted || state.division !== undefined) return nothingYet;
+  // M8: the stream comes from an earlier partition with this number.
+  if (after.layout > 0 && after.layout < (state.family.birth?.layout ?? 0))
+    return { kind: 'compacted' };
   // Before its first tuple, a stream needs no events.
   const needsEvents =
     !beginsAtMerge(after) && (listing === undefined || (listing.follows && listing.after > 0));

@@ -7,6 +7,7 @@ import type { LogIndex, PartitionId } from '../../../base/ids.ts';
 import { notifyMessageBytes } from '../../../base/limits.ts';
 import { ancestry, type Lineage } from '../../../core/cluster/lineage.ts';
 import { allListed, beginsAtMerge } from '../../../core/partition/notify-listing.ts';
+import { beforeMerge } from '../../../core/partition/splits/family.ts';
 import { type Failure, invalid, isFailure } from '../../../schema/failure.ts';
 import type { Split } from '../../../schema/gen/map.ts';
 import type { EventPlace } from '../../../schema/gen/results.ts';
@@ -160,7 +161,10 @@ export function openNotify(
     if (isFailure(ends)) return opened(ends);
     openEventSources(open, { places, follows: present.follows, lineage }, (starts) => {
       if (isFailure(starts)) return opened(starts);
-      const first = request.cursor === 'oldest' ? parentsFirst(starts, splits) : starts;
+      const first =
+        request.cursor === 'oldest'
+          ? parentsFirst(afterLostMerges(starts, lineage), splits)
+          : starts;
       const read = request.sync ? first.map(withEmptyListing) : first;
       opened(new NotifyStream(eventSources, { ...parts, ends, places: read }));
     });
@@ -319,6 +323,30 @@ function openEventSources(
       if (starts.length === readers.length) opened(starts);
     });
   }
+}
+
+/**
+ * Y10: a stream of the oldest events begins after a merge if its child is removed, or if the parent has removed events
+ * since. Closes the logs of these children, which may remain for their histories.
+ */
+function afterLostMerges(starts: readonly Start[], lineage: Lineage): Start[] {
+  const open = new Map(starts.map((start) => [start.partition, start]));
+  const splits = withUndone(lineage);
+  for (const merge of lineage.merges.toReversed()) {
+    const { parent, child } = merge.split;
+    const isReused = splits.some((each) => each.child === parent && each.layout > merge.layout);
+    const start = isReused ? undefined : open.get(parent);
+    const atMerge = { revision: beforeMerge(merge), position: 0 };
+    if (merge.removal === undefined) {
+      if (start !== undefined && isBefore(start.place, atMerge)) continue;
+      open.get(child)?.eventLog.close();
+      open.delete(child);
+    }
+    if (start === undefined || start.place.layout > merge.layout) continue;
+    const from = isBefore(start.place, atMerge) ? atMerge : start.place;
+    open.set(parent, { ...start, place: { ...from, listed: allListed, layout: merge.layout } });
+  }
+  return [...open.values()];
 }
 
 /**
