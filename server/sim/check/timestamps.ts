@@ -1,18 +1,23 @@
 /** The partition's clock, and leases, which depend on it. */
-import type { Checker, History, Operation, Violation } from './history.ts';
+import { type Checker, type History, type Operation, staysOf, type Violation } from './history.ts';
 
 const nsPerMs = 1_000_000;
 /** Expiry is visible within 100 ms (semantics 4.27), plus the time of the request. */
 const expirySeenMs = 100;
 
-/** Timestamps never decrease, even across restarts. */
+/** Protocol M3: a merge does not correct this difference between two clocks, in ms. */
+const mergeSkewMsMax = 30_000;
+
+/** Timestamps never decrease, even across restarts and splits. */
 export const timestamps: Checker = {
   name: 'timestamps',
   check(history) {
     const violations: Violation[] = [];
     for (const [partition, events] of history.committed ?? []) {
       let last = 0;
+      const merges = mergesOf(history, partition);
       for (const { event } of events) {
+        for (; (merges[0] ?? Infinity) <= event.revision; merges.shift()) last -= mergeSkewMsMax;
         if (event.atMs < last) {
           const message = `partition ${partition} revision ${event.revision}: timestamp ${event.atMs} after ${last}`;
           violations.push({ checker: 'timestamps', message, operations: [] });
@@ -23,6 +28,17 @@ export const timestamps: Checker = {
     return violations;
   },
 };
+
+/** The revisions at which the keys of a home have returned to a parent, in order. */
+function mergesOf(history: History, home: number): number[] {
+  const descent: number[] = [];
+  return staysOf(history, home).flatMap(({ partition, from }) => {
+    const isMerge = descent.at(-2) === partition;
+    if (isMerge) descent.pop();
+    else descent.push(partition);
+    return isMerge ? from : [];
+  });
+}
 
 interface Lease {
   readonly id: number;
