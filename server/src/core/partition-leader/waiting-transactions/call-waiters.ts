@@ -24,7 +24,6 @@ export function retryOf(space: SpaceId, age: number): string {
 interface Caller {
   readonly from: RouterId;
   readonly call: CallId;
-  readonly age: number;
 }
 
 export class CallWaiters implements Waker {
@@ -33,6 +32,9 @@ export class CallWaiters implements Waker {
   /** The calls without an answer, by router and call. */
   readonly #byCall = new Map<string, TransactionWaiter>();
   readonly #callers = new Map<TransactionWaiter, Caller>();
+  readonly #ages = new Map<TransactionWaiter, number>();
+  /** The woken waiters with a place, by the `retryOf` their transaction. */
+  readonly #woken = new Map<string, TransactionWaiter>();
 
   constructor(context: LeaderContext, waiters: WaitingTransactions) {
     this.#context = context;
@@ -48,6 +50,9 @@ export class CallWaiters implements Waker {
       this.#context.answer(from, call, noRoom);
       return;
     }
+    // A transaction that waits with `retry` no longer needs what it has waited for before.
+    const earlier = place === undefined ? this.#woken.get(retryOf(space, age)) : undefined;
+    if (earlier !== undefined) this.#waiters.passOver(earlier);
     const serial = this.#context.nextSerial();
     const waiter = this.#waiters.create({
       space,
@@ -64,7 +69,8 @@ export class CallWaiters implements Waker {
       waker: this,
     });
     this.#byCall.set(callKey(from, call), waiter);
-    this.#callers.set(waiter, { from, call, age });
+    this.#callers.set(waiter, { from, call });
+    this.#ages.set(waiter, age);
     if (place !== undefined) charges.set(waiter, chargeOf(message, 'waits'));
     const onlyReads = isProcedure && place === undefined;
     this.#waiters.enter(waiter, { kept: place?.kept, fairKey: undefined, reads, onlyReads });
@@ -92,15 +98,15 @@ export class CallWaiters implements Waker {
 
   ring(waiter: TransactionWaiter): void {
     const { parked, nowMs } = this.#context;
-    const age = this.#callers.get(waiter)?.age;
+    const retry = retryOf(waiter.space, this.#ages.get(waiter) ?? 0);
     const leave = (): void => this.#waiters.leave(waiter);
     this.#answer(waiter);
-    if (waiter.need !== undefined) this.#awaitRerun(waiter);
-    else parked.park(retryOf(waiter.space, age ?? 0), leave, { untilMs: nowMs + headStartMs });
+    if (waiter.need !== undefined) this.#awaitRerun(waiter, retry);
+    else parked.park(retry, leave, { untilMs: nowMs + headStartMs });
   }
 
   /** Q2: its client may be gone, so it must not block others for long. */
-  #awaitRerun(waiter: TransactionWaiter): void {
+  #awaitRerun(waiter: TransactionWaiter, retry: string): void {
     const { parked, nowMs } = this.#context;
     const after = (ms: number, run: () => void): void =>
       parked.park(waiter, run, { untilMs: nowMs + ms });
@@ -109,12 +115,17 @@ export class CallWaiters implements Waker {
     });
     for (let ms = lapseMsMax; ms < rerunMsMax; ms += lapseMsMax)
       after(ms, () => this.#waiters.passOver(waiter));
-    after(rerunMsMax, () => this.#waiters.leave(waiter));
+    this.#woken.set(retry, waiter);
+    after(rerunMsMax, () => {
+      if (this.#woken.get(retry) === waiter) this.#woken.delete(retry);
+      this.#waiters.leave(waiter);
+    });
   }
 
   stop(waiter: TransactionWaiter): void {
     // Its call is still open only if a resent call has replaced this waiter.
     this.#answer(waiter);
+    this.#ages.delete(waiter);
     this.#context.charges.release(waiter);
     this.#context.parked.unpark(waiter);
   }

@@ -782,14 +782,17 @@ function amountNeed(least: number, wanted = template('account', 'a', range(least
   return { ...needOf(wanted), takes: false, amount: { field: 2, delta: -least }, isStrict: true };
 }
 
-/** Call 6 lacks its amount, and blocks call 7. A change of another account has woken it, without a reservation. */
-function wokenBlocker(): [TestingPartition, Place] {
+/** Call 6 lacks its amount, and blocks call 7. It is woken, without a reservation. */
+function wokenBlocker(
+  by: 'a change' | 'another partition' = 'a change',
+): [TestingPartition, Place] {
   const here = newGroup(1);
   define(here, 'account', { isUnique: true, forbidsOvertaking: true });
   put(here, newTuple('account', 'a', 1), newTuple('account', 'b', 0));
   const place = waitFor(here, 6, amountNeed(3), checkOf(here, { age: 6 }, 'b'));
   waitFor(here, 7, amountNeed(1));
-  commit(here, 20, part(here, [setting(1, 'b')]));
+  if (by === 'a change') commit(here, 20, part(here, [setting(1, 'b')]));
+  else here.receive(1, { kind: 'cancel-read', call: 6, runsAgain: true });
   answers(here);
   return [here, place];
 }
@@ -805,6 +808,30 @@ test('Q2: a woken call without a reservation blocks others while its read waits,
   t.deepEqual([found(here), answers(here)], [[], []]);
   pass(7_000, here, there);
   t.deepEqual(answers(here), ['7 CONFLICT']);
+});
+
+for (const by of ['a change', 'another partition'] as const)
+  test(`Q2: a call that ${by} has woken stops blocking others when it waits with retry [16.5]`, (t) => {
+    const [here, place] = wokenBlocker(by);
+    const reads = [checkOf(here, { age: 6, place }, 'b')];
+    here.receive(1, { kind: 'validate', call: 8, space: testSpace, age: 6, reads, waits: true });
+    pass(100, here);
+    t.deepEqual(answers(here), ['7 CONFLICT']);
+  });
+
+test('Q2: a woken call that returns after 8 s blocks others for at most 8 s more [16.5]', (t) => {
+  const [here, place] = wokenBlocker();
+  checkOf(here, { age: 6, place }, 'b');
+  pass(8_100, here);
+  t.deepEqual(answers(here), ['7 CONFLICT']);
+  // Call 7 does not come for its amount.
+  pass(1_100, here);
+  checkOf(here, { age: 6, place }, 'b');
+  waitFor(here, 9, amountNeed(1));
+  pass(6_000, here);
+  t.deepEqual(answers(here), []);
+  pass(1_000, here);
+  t.deepEqual(answers(here), ['9 CONFLICT']);
 });
 
 test('Q7: a woken call that is late loses its kept turn [16.5]', (t) => {
