@@ -232,10 +232,15 @@ type Many[T] = list[T]
 type Pair[T] = tuple[T, T]
 type Table[K, V = Pair[int]] = dict[K, V]
 type OneOf[*Ts] = list[Union[*Ts]]  # noqa: UP007
+type Quoted = list["Corner"]
+type QuotedTree[T] = list["T | QuotedTree[T]"]
+type Lost = list[Undefined]  # noqa: F821
+type QuotedLost = list["Undefined"]  # noqa: F821
+Corner = make_dataclass("Corner", ["x"])
 Json = Union[int, list["Json"]]  # noqa: UP007
 
 
-@pytest.mark.parametrize("hint", [Many[int], list[Json], list[OneOf[int, str]]])
+@pytest.mark.parametrize("hint", [Many[int], list[Json], list[OneOf[int, str]], QuotedTree[int]])
 async def test_a_field_can_have_a_generic_or_recursive_alias(space, hint):
     cls = make_dataclass("Scores", [("all", hint)], module=__name__)
     await space.define(cls)
@@ -245,7 +250,10 @@ async def test_a_field_can_have_a_generic_or_recursive_alias(space, hint):
 
 @pytest.mark.parametrize(
     "hint",
-    [Pair[int], Table[str], OneOf[int, set], NewType("Span", tuple), "Undefined"],
+    [
+        *(Pair[int], Table[str], OneOf[int, set], NewType("Span", tuple)),
+        *("Undefined", Quoted, Lost, QuotedLost),
+    ],
 )
 async def test_an_alias_or_an_undefined_name_cannot_hide_a_class(space, hint):
     with pytest.raises(TypeError, match="cannot store"):

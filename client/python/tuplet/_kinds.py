@@ -80,6 +80,18 @@ def _check_names(cls: type, field: str, hint: Any) -> None:
         _check_names(cls, field, each)
 
 
+def _value_of(alias: TypeAliasType) -> Any:
+    """Also resolves the names in quotes. Raises TypeError if one is undefined."""
+    module = sys.modules.get(alias.__module__ or "")
+    names = {**getattr(module, "__dict__", {}), alias.__name__: alias}
+    names.update({each.__name__: each for each in alias.__type_params__})
+    try:
+        holder = types.SimpleNamespace(__annotations__={"value": alias.__value__})
+        return get_type_hints(holder, names, include_extras=True)["value"]
+    except NameError as error:
+        raise TypeError(f"cannot store a field of type {alias}: {error}") from None
+
+
 def _without_alias(hint: Any) -> Any:
     """What a `type` statement stands for. An alias with variadic parameters stays as it is."""
     alias = get_origin(hint) or hint
@@ -89,7 +101,7 @@ def _without_alias(hint: Any) -> Any:
         return hint
     given = {x: x.__default__ if x.has_default() else Any for x in alias.__type_params__}
     given.update(zip(alias.__type_params__, get_args(hint), strict=False))
-    value = alias.__value__
+    value = _value_of(alias)
     if isinstance(value, TypeVar):
         value = given[value]
     elif given and (parameters := getattr(value, "__parameters__", ())):
@@ -115,7 +127,7 @@ def _loses_class(hint: Any, seen: tuple[Any, ...] = ()) -> bool:
     origin, inner = get_origin(hint) or hint, get_args(hint)
     if isinstance(origin, TypeAliasType) and origin not in seen:
         defaults = [each.__default__ for each in origin.__type_params__[len(inner) :]]
-        inner, seen = (*inner, *defaults, origin.__value__), (*seen, origin)
+        inner, seen = (*inner, *defaults, _value_of(origin)), (*seen, origin)
     elif isinstance(origin, NewType):
         inner = (origin.__supertype__,)
     is_class = dataclasses.is_dataclass(origin) or is_model(origin) or origin in (tuple, set)
