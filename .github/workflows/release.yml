@@ -19,6 +19,9 @@ jobs:
         with:
           node-version: 26
           package-manager-cache: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       - run: node client/packages/version.mjs --check "$GITHUB_REF_NAME"
       - name: A released version never changes
         run: |
@@ -37,7 +40,7 @@ jobs:
               exit 1
             }
           done
-      - run: npm ci && npm run packages
+      - run: npm ci && npm run packages && ls build/packages/*.whl
       - uses: actions/upload-artifact@v6
         with:
           name: packages

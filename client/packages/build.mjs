@@ -2,14 +2,14 @@
  * Builds the packages that are published: `npm run packages` writes them to `build/packages`, and packs them into
  * `tuplet.tgz`, `tuplet-client.tgz` and a `.whl` file for Python. Decision 0037 explains their form.
  */
-import { execFile, execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import { promisify } from 'node:util';
 import { rollup } from 'rollup';
 import { dts } from 'rollup-plugin-dts';
 import { bundleEntry, bundleKoffi, bundlePrograms, bundleSdk, root } from './bundles.mjs';
+import { buildWheel } from './wheel.mjs';
 
 const target = join(root, 'build/packages');
 const readJson = (path) => JSON.parse(fs.readFileSync(join(root, path), 'utf8'));
@@ -31,7 +31,7 @@ const packages = [
 ];
 
 fs.rmSync(target, { recursive: true, force: true });
-const wheel = buildWheel();
+const wheel = buildWheel(target);
 const sdk = await bundleSdk(`${readJson('client/package.json').version}+${commit}`);
 for (const each of packages) await buildPackage(each);
 process.stdout.write(await wheel);
@@ -93,20 +93,6 @@ function pack(folder, archive) {
   process.stdout.write(
     `build/packages/${archive}: ${megabytes(size)}, ${megabytes(unpackedSize)} unpacked\n`,
   );
-}
-
-/** Builds the Python package. Container images are built without Python, and do not need it. */
-async function buildWheel() {
-  const options = ['--quiet', '--no-deps', '--disable-pip-version-check', '--wheel-dir', target];
-  try {
-    const args = ['-m', 'pip', 'wheel', ...options, join(root, 'client/python')];
-    await promisify(execFile)('python3', args);
-  } catch (error) {
-    if (error.code !== 'ENOENT' && !/No module named pip/.test(error.stderr)) throw error;
-    return 'The Python package was not built: install python3 and pip.\n';
-  }
-  const name = fs.readdirSync(target).find((each) => each.endsWith('.whl'));
-  return `build/packages/${name}\n`;
 }
 
 /** `package.json` as it is published, without its entry points. */

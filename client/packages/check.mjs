@@ -208,6 +208,17 @@ const projects = {
       ['../python-environment/bin/python', 'main.py', 'check'],
     ],
   },
+  'A build with a Python that is too old': {
+    python3: '#!/bin/sh\necho "requires a different Python" >&2; exit 1',
+    'main.mjs': `import { match } from 'node:assert';
+import { buildWheel } from '${new URL('wheel.mjs', import.meta.url)}';
+process.env.PATH = process.cwd();
+match(await buildWheel('.'), /was not built.*a different Python/s);`,
+    run: [
+      ['chmod', '+x', 'python3'],
+      ['node', 'main.mjs'],
+    ],
+  },
   'Command line': {
     'package.json': '{ "type": "module" }',
     'agent.js': agent,
