@@ -26,10 +26,10 @@ function wrapConnect(credentials: ChannelCredentials, wrap: (secure: Connect) =>
 }
 
 /**
- * Lets TLS credentials connect to an IP address, and returns them. grpc-js would send the address as the server's name,
- * which Node.js rejects (RFC 6066). The certificate must still contain it.
+ * Stops grpc-js from sending an IP address as the TLS server name (SNI), which Node.js rejects (RFC 6066). The
+ * certificate must still list the address. Changes and returns `credentials`.
  */
-export function allowAddresses(credentials: ChannelCredentials): ChannelCredentials {
+export function omitIpServerName(credentials: ChannelCredentials): ChannelCredentials {
   const create = credentials._createSecureConnector;
   credentials._createSecureConnector = (...options) => {
     const connector = create.apply(credentials, options);

@@ -503,7 +503,7 @@ ${this.readBody(message, all, has)}}\n`;
 ${end}\n`;
   }
 
-  /** Adds the other fields to the alternative. With a spread, this takes 3 µs longer (Node 20). */
+  /** Adds the other fields to the alternative. */
   extended(choice, members) {
     const others = members.filter((member) => member !== choice);
     const types = others.map(({ name, type }) => `${name}: ${type}`).join('; ');

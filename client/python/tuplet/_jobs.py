@@ -23,7 +23,6 @@ from ._values import (
     value_of,
 )
 
-UTC = UTC
 # One call can change millions of jobs.
 _CHANGE_SECONDS = 300
 

@@ -71,7 +71,7 @@ def check_condition(cls: type, position: int, condition: object) -> None:
 
 
 def _check_names(cls: type, field: str, hint: Any) -> None:
-    """Raises TypeError if a name is undefined. Defined names remain where an alias recurs."""
+    """Raises TypeError if a name is undefined. A recursive alias can refer to a defined one."""
     if isinstance(hint, ForwardRef):
         name = hint.__forward_arg__
         if not any(hasattr(sys.modules.get(base.__module__), name) for base in cls.__mro__):
@@ -80,8 +80,8 @@ def _check_names(cls: type, field: str, hint: Any) -> None:
         _check_names(cls, field, each)
 
 
-def _value_of(alias: TypeAliasType) -> Any:
-    """Also resolves the names in quotes. Raises TypeError if one is undefined."""
+def _resolve_alias(alias: TypeAliasType) -> Any:
+    """The value of an alias, with quoted names resolved. Raises TypeError if one is undefined."""
     module = sys.modules.get(alias.__module__ or "")
     names = {**getattr(module, "__dict__", {}), alias.__name__: alias}
     names.update({each.__name__: each for each in alias.__type_params__})
@@ -101,7 +101,7 @@ def _without_alias(hint: Any) -> Any:
         return hint
     given = {x: x.__default__ if x.has_default() else Any for x in alias.__type_params__}
     given.update(zip(alias.__type_params__, get_args(hint), strict=False))
-    value = _value_of(alias)
+    value = _resolve_alias(alias)
     if isinstance(value, TypeVar):
         value = given[value]
     elif given and (parameters := getattr(value, "__parameters__", ())):
@@ -127,7 +127,7 @@ def _loses_class(hint: Any, seen: tuple[Any, ...] = ()) -> bool:
     origin, inner = get_origin(hint) or hint, get_args(hint)
     if isinstance(origin, TypeAliasType) and origin not in seen:
         defaults = [each.__default__ for each in origin.__type_params__[len(inner) :]]
-        inner, seen = (*inner, *defaults, _value_of(origin)), (*seen, origin)
+        inner, seen = (*inner, *defaults, _resolve_alias(origin)), (*seen, origin)
     elif isinstance(origin, NewType):
         inner = (origin.__supertype__,)
     is_class = dataclasses.is_dataclass(origin) or is_model(origin) or origin in (tuple, set)

@@ -428,7 +428,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
 
   #complete(transaction: TransactionInit, options: CallOptions | undefined): Promise<void> {
     const changes = [toComplete(this), ...(transaction.changes ?? [])];
-    return this.#link.complete(this.#traced(Object.assign({}, transaction, { changes })), options);
+    return this.#link.complete(this.#traced({ ...transaction, changes }), options);
   }
 
   #traced(transaction: TransactionInit): TransactionInit {

@@ -184,7 +184,7 @@ export class HeartbeatThread {
   };
 
   /**
-   * Resolves when the thread has ended. It must end by itself, and before the process: Node.js 24.14 to 24.16 abort if a
+   * Resolves when the thread has ended. It must end by itself, and before the process: Node.js can abort if a
    * thread is terminated while it loads modules (nodejs/node#63323).
    */
   async close(): Promise<void> {

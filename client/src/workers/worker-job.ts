@@ -85,7 +85,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   #callsWithoutRoom: Set<object> | undefined;
 
   constructor(assignment: Assignment, tuple: unknown[], owner: JobOwner) {
-    this.assignment = Object.assign({}, assignment, { stored: null });
+    this.assignment = { ...assignment, stored: null };
     this.claim = new ActiveClaim(tuple, owner.space.calls, this);
     this.#owner = owner;
   }

@@ -64,7 +64,7 @@ export class EmbeddedNode {
     const report = await started;
     if (report.kind !== 'serving') await exit;
     if (report.kind === 'failed') throw unavailable(report.reason);
-    // Not earlier: Node.js 24 can abort if a process ends while a thread loads modules (nodejs/node#63323).
+    // Not earlier: Node.js can abort if a process ends while a thread loads modules (nodejs/node#63323).
     if (!this.#isClosed) worker.unref();
   }
 

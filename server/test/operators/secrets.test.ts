@@ -8,7 +8,7 @@ import { credentials, type ServiceError } from '@grpc/grpc-js';
 import { type Client, Timestamp } from '@tuplet/client';
 import { createToken, type Role } from '@tuplet/client/admin';
 import type * as contract from '@tuplet/proto/contract';
-import { allowAddresses } from '@tuplet/proto/grpc-internals';
+import { omitIpServerName } from '@tuplet/proto/grpc-internals';
 import test from 'ava';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { Heard } from '../cluster/heard.ts';
@@ -168,7 +168,7 @@ test('10,000 lines of the debug log contain no token and no key, valid or not', 
     const client = new BareClient(
       address,
       token,
-      allowAddresses(credentials.createSsl(tls.ca, ...own)),
+      omitIpServerName(credentials.createSsl(tls.ca, ...own)),
     );
     t.teardown(() => client.close());
     return client;

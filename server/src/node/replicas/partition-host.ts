@@ -340,7 +340,7 @@ export class PartitionHost {
       .catch(() => undefined);
   }
 
-  /** The followers of a group that this node leads, if they still have many entries to apply. */
+  /** The followers that must not be promoted yet: they are tainted, or have many entries to apply. Only a leader knows them. */
   laggingReplicas(group: GroupId): ReadonlySet<number> {
     return this.#parts.groups.find(group)?.lagging ?? new Set();
   }

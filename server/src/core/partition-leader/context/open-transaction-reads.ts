@@ -119,8 +119,8 @@ export class OpenReads implements RowObserver {
   readonly #byTemplate: WaitingIndex<Listener>;
   /** The takes with a reservation, by the ids of their transactions. */
   readonly #takes = new SetMap<number, OpenRead>();
-  /** The reservations that wait for the next run of their transactions, by the ids of these. */
-  readonly #turns = new SetMap<number, Reservation>();
+  /** The reservations that are kept for a rerun, by transaction id. */
+  readonly #keptForReruns = new SetMap<number, Reservation>();
   readonly #skipped = new Set<OpenRead>();
   /** When each read is forgotten, by its counter. */
   readonly #ends = new DeadlineHeap<number>();
@@ -184,7 +184,7 @@ export class OpenReads implements RowObserver {
     const { age, scope, endMs, owner } = terms;
     const onEnd = (hasLapsed: boolean): void => {
       this.#takes.delete(transaction, read);
-      this.#turns.delete(transaction, reservation);
+      this.#keptForReruns.delete(transaction, reservation);
       charges.release(reservation);
       terms.onEnd?.(hasLapsed);
     };
@@ -196,22 +196,21 @@ export class OpenReads implements RowObserver {
   }
 
   /**
-   * T11: an older transaction has changed this read, but its reservation stays for the next run. Otherwise the next
-   * transaction would read first, and be overtaken by that run, and so would each one after it. Only the first read of a
-   * run is sure to be repeated. Others would keep their reservations until these lapse.
+   * T11: keeps the reservation of an invalidated read for the rerun, so that newer transactions do not read first and
+   * conflict one after the other. Only for the first read of a run: the rerun may not repeat the others.
    */
-  #keepTurn(read: OpenRead): void {
+  #keepForRerun(read: OpenRead): void {
     const { reservation, rerunOf } = read;
     if (rerunOf === undefined || read.taken !== undefined) return;
     if (!this.#context.reservations.has(reservation)) return;
-    this.#turns.add(rerunOf, reservation);
+    this.#keptForReruns.add(rerunOf, reservation);
     this.#context.charges.set(reservation, chargeOfRead(read, useOf(read)));
     read.reservation = undefined;
   }
 
-  /** Call it when a transaction begins to run again. */
-  endTurns(space: SpaceId, transaction: number): void {
-    for (const reservation of this.#turns.get(transaction))
+  /** Ends the reservations that were kept for this run of a transaction. */
+  beginRerun(space: SpaceId, transaction: number): void {
+    for (const reservation of this.#keptForReruns.get(transaction))
       if (reservation.space === space) this.#context.reservations.end(reservation);
   }
 
@@ -398,7 +397,7 @@ export class OpenReads implements RowObserver {
     for (const read of changed) {
       if (read.onChanged === undefined && read.pins === 0) {
         this.#context.conflicts.blame(read.counter, row);
-        this.#keepTurn(read);
+        this.#keepForRerun(read);
       }
       this.#invalidate(read, tuples.idOf(row));
     }

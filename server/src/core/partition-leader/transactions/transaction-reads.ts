@@ -162,7 +162,7 @@ export class TransactionReads {
     if (run instanceof PlannedRun) this.#context.openReads.keepOnly(space, age, run.takes);
     if (transaction.takes && transaction.conflicts === 0) this.#plan(call);
     else this.#awaitTurn(call);
-    if (transaction.beginsRerun) this.#context.openReads.endTurns(space, age);
+    if (transaction.beginsRerun) this.#context.openReads.beginRerun(space, age);
     if (!call.isOver) this.#context.charges.set(call, chargeOf(message, useOf(transaction)));
   }
 

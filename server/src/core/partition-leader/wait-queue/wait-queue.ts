@@ -84,7 +84,7 @@ export class WaitQueue {
   readonly #byQueue = new SetMap<Queue, Lane>();
   readonly #byShare = new SetMap<FairShare, Lane>();
   readonly #blocking = new Set<Lane>();
-  /** The lanes that have blocked a tuple since its last offer. Each also has the tuple in `blocked`. Sets would need thrice the memory. */
+  /** The reverse index of `Lane.blocked`, cleared at each offer of the tuple. Arrays need a third of the memory of Sets. */
   readonly #blockers = new Map<TupleId, readonly Lane[]>();
   readonly #needingSeveral = new Set<Lane>();
   /** The waiters whose record could not be offered to all others. */
@@ -265,8 +265,8 @@ export class WaitQueue {
   #serveWith({ tuple, before }: Offer): void {
     const { state, locks } = this.#context;
     const row = state.tuples.rowOf(tuple);
-    // The tuple may have changed, so that they no longer want it.
-    if (this.#blockers.size > 0) this.#blockers.delete(tuple);
+    // The tuple may have changed, so this offer must find its blockers again.
+    this.#blockers.delete(tuple);
     const bytes = locks.isTaken(tuple) ? undefined : this.#bytesOf(row);
     if (bytes === undefined) return;
     const isStrict = this.isStrict(row);

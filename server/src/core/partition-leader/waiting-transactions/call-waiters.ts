@@ -105,7 +105,7 @@ export class CallWaiters implements Waker {
     else parked.park(retry, leave, { untilMs: nowMs + headStartMs });
   }
 
-  /** Q2: its client may be gone, so it must not block others for long. */
+  /** Q2: skips a woken call that is late, because its client may be gone. `stop` fires all these timers early. */
   #awaitRerun(waiter: TransactionWaiter, retry: string): void {
     const { parked, nowMs } = this.#context;
     const after = (ms: number, run: () => void): void =>
@@ -113,6 +113,7 @@ export class CallWaiters implements Waker {
     after(lapseMsOf(waiter), () => {
       if (!waiter.hasArrived) this.#waiters.passOver(waiter);
     });
+    // A call that arrives but never commits must not block the queue either.
     for (let ms = lapseMsMax; ms < rerunMsMax; ms += lapseMsMax)
       after(ms, () => this.#waiters.passOver(waiter));
     this.#woken.set(retry, waiter);

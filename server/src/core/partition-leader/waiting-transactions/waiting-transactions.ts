@@ -150,7 +150,7 @@ export class WaitingTransactions {
     this.#turns.wake(waiter);
   }
 
-  /** Call it when a woken call is late. It returns to its place when it runs here. A reservation lapses by itself. */
+  /** Ends a woken call's kept turns. Without a reservation, it also leaves the queue until it runs here again. */
   passOver(waiter: TransactionWaiter): void {
     if (waiter.isGone) return;
     for (const keeper of waiter.kept ?? []) this.#kept.end(keeper);
@@ -220,7 +220,7 @@ export class WaitingTransactions {
     };
   }
 
-  /** Call it when a read is answered. Its waiter must not lose its place because the leader has kept it waiting. */
+  /** Renews a served waiter's time when the leader answers its read, so that the leader's own delay does not count. */
   answered({ waiter, isServed }: Visitor): void {
     if (isServed && waiter?.isGone === false) this.#turns.arrive(waiter);
   }

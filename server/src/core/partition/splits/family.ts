@@ -24,7 +24,10 @@ export class Family {
   splits: readonly Split[];
   /** Its own splits. */
   children: readonly Split[] = [];
-  /** The recent merges of its children, and at last its own. The oldest first. The last one stays, because the map may lack it. */
+  /**
+   * The merges of its children, then its own, oldest first. The newest stays after it is forgotten, because the
+   * cluster map may not have it yet. So only `merges[0]` can be a forgotten merge.
+   */
   merges: readonly Merge[];
   /** The layout that its last split or merge has created, or else its birth. */
   layout: number;
@@ -75,7 +78,7 @@ export class Family {
     return this.merges[0]?.layout === this.forgottenLayout ? this.merges.slice(1) : this.merges;
   }
 
-  /** When the oldest merge of a child happened that it has not forgotten, or Infinity. */
+  /** The time of the oldest merge of a child that streams can still follow, or Infinity. */
   get oldestMergeMs(): number {
     const [oldest] = this.recentMerges;
     return oldest && oldest !== this.closing ? oldest.timestampMs : Number.POSITIVE_INFINITY;

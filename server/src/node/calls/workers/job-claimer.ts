@@ -147,7 +147,7 @@ export class JobClaimer {
     if (!missing) return false;
     for (const standby of missing) {
       if (!this.#sessions.prepare()) break;
-      const source = { ...standby, ...({ kind: 'standby' } as const) };
+      const source = { ...standby, kind: 'standby' as const };
       this.#standby.begin(source);
       this.#begin(source, source.max);
     }

@@ -81,5 +81,5 @@ export interface ClaimedJob extends TakenClaim {
 
 /** A copy for a job that must wait. The original would keep a large, shared buffer in memory. */
 export function detached<Job extends { readonly stored: StoredTuple }>(job: Job): Job {
-  return Object.assign({}, job, { stored: { ...job.stored, bytes: job.stored.bytes.slice() } });
+  return { ...job, stored: { ...job.stored, bytes: job.stored.bytes.slice() } };
 }

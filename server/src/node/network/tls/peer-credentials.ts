@@ -1,6 +1,6 @@
 /** How nodes authenticate each other, in the form that grpc-js needs. */
 import { ChannelCredentials } from '@grpc/grpc-js';
-import { allowAddresses } from '@tuplet/proto/grpc-internals';
+import { omitIpServerName } from '@tuplet/proto/grpc-internals';
 
 /** PEM files. The same certificate is used to listen and to connect. */
 export interface Certificates {
@@ -44,5 +44,5 @@ export function socketFolderOf(credentials: {
 export function channelCredentials(credentials: PeerCredentials): ChannelCredentials {
   if (credentials.kind === 'insecure') return ChannelCredentials.createInsecure();
   const { authority, certificate, key } = credentials.current;
-  return allowAddresses(ChannelCredentials.createSsl(authority, key, certificate));
+  return omitIpServerName(ChannelCredentials.createSsl(authority, key, certificate));
 }

@@ -195,7 +195,7 @@ export abstract class Group<Command, Outcome = unknown> {
   olderFileBytes = 0;
   /** The index that each follower has applied, by replica, as far as it has told this one. */
   readonly appliedThere: Map<number, number> = new Map();
-  /** The followers that had more than `unappliedEntriesMax` at their last answer to a heartbeat. */
+  /** The followers that were tainted, or had more than `unappliedEntriesMax`, at their last answer to a heartbeat. */
   readonly lagging: Set<number> = new Set();
   /** Whether a snapshot from the leader is about to replace a tainted state. */
   isReplacing = false;

@@ -212,7 +212,7 @@ export class RoutedSpace {
     return { ...invalid('REQUEST_INVALID', field, message), unknownPartition: partition };
   }
 
-  /** Whether a partition has split since this read. It is then invalid, but the child cannot know that. */
+  /** Whether the read's partition has split since the read. That invalidates the read, but the new child cannot detect it. */
   hasSplitSince({ partition, leadership }: ReadId): boolean {
     return this.lineage.splits.some(
       ({ parent, revision }) => parent === partition && revision >= leadership,

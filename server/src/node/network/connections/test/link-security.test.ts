@@ -1,5 +1,5 @@
 import { Channel, ChannelCredentials, status } from '@grpc/grpc-js';
-import { allowAddresses } from '@tuplet/proto/grpc-internals';
+import { omitIpServerName } from '@tuplet/proto/grpc-internals';
 import test from 'ava';
 import { Authority } from '../../../../../test/transport/authority.ts';
 import { nodeId, pair, TestNode } from '../../../../../test/transport/links.ts';
@@ -104,7 +104,7 @@ test('a peer without a certificate or without TLS is rejected', async (t) => {
   b.know(a);
   for (const [shown, told] of [
     [
-      allowAddresses(ChannelCredentials.createSsl(current.authority)),
+      omitIpServerName(ChannelCredentials.createSsl(current.authority)),
       'stranger: it shows no certificate',
     ],
     [ChannelCredentials.createInsecure(), 'stranger: it does not use TLS'],
