@@ -236,6 +236,8 @@ type Quoted = list["Corner"]
 type QuotedTree[T] = list["T | QuotedTree[T]"]
 type Lost = list[Undefined]  # noqa: F821
 type QuotedLost = list["Undefined"]  # noqa: F821
+type QuotedDefault[T = "Corner"] = list[T]
+Corners = NewType("Corners", list["Corner"])
 Corner = make_dataclass("Corner", ["x"])
 Json = Union[int, list["Json"]]  # noqa: UP007
 
@@ -252,7 +254,7 @@ async def test_a_field_can_have_a_generic_or_recursive_alias(space, hint):
     "hint",
     [
         *(Pair[int], Table[str], OneOf[int, set], NewType("Span", tuple)),
-        *("Undefined", Quoted, Lost, QuotedLost),
+        *("Undefined", Quoted, QuotedDefault, Corners, Lost, QuotedLost),
     ],
 )
 async def test_an_alias_or_an_undefined_name_cannot_hide_a_class(space, hint):

@@ -4,6 +4,7 @@ import dataclasses
 import sys
 import types
 from annotationlib import Format, ForwardRef
+from collections.abc import Callable
 from datetime import datetime
 from enum import Enum
 from functools import cache
@@ -80,16 +81,24 @@ def _check_names(cls: type, field: str, hint: Any) -> None:
         _check_names(cls, field, each)
 
 
-def _resolve_alias(alias: TypeAliasType) -> Any:
-    """The value of an alias, with quoted names resolved. Raises TypeError if one is undefined."""
-    module = sys.modules.get(alias.__module__ or "")
-    names = {**getattr(module, "__dict__", {}), alias.__name__: alias}
-    names.update({each.__name__: each for each in alias.__type_params__})
+def _resolve(owner: Any, hint: Callable[[], Any]) -> Any:
+    """Evaluates a type of an alias or a NewType, with its quoted names. Raises TypeError if the
+    owner's module lacks one."""
+    names = dict(getattr(sys.modules.get(owner.__module__), "__dict__", {}))
+    names.update({x.__name__: x for x in (owner, *getattr(owner, "__type_params__", ()))})
     try:
-        holder = types.SimpleNamespace(__annotations__={"value": alias.__value__})
-        return get_type_hints(holder, names, include_extras=True)["value"]
+        holder = types.SimpleNamespace(__annotations__={"hint": hint()})
+        return get_type_hints(holder, names, include_extras=True)["hint"]
     except NameError as error:
-        raise TypeError(f"cannot store a field of type {alias}: {error}") from None
+        raise TypeError(f"cannot store a field of type {owner}: {error} in its module") from None
+
+
+def _value_of(alias: TypeAliasType) -> Any:
+    return _resolve(alias, lambda: alias.__value__)
+
+
+def _default_of(alias: TypeAliasType, parameter: Any) -> Any:
+    return _resolve(alias, lambda: parameter.__default__) if parameter.has_default() else Any
 
 
 def _without_alias(hint: Any) -> Any:
@@ -99,9 +108,9 @@ def _without_alias(hint: Any) -> Any:
         return hint
     if not all(isinstance(each, TypeVar) for each in alias.__type_params__):
         return hint
-    given = {x: x.__default__ if x.has_default() else Any for x in alias.__type_params__}
+    given = {x: _default_of(alias, x) for x in alias.__type_params__}
     given.update(zip(alias.__type_params__, get_args(hint), strict=False))
-    value = _resolve_alias(alias)
+    value = _value_of(alias)
     if isinstance(value, TypeVar):
         value = given[value]
     elif given and (parameters := getattr(value, "__parameters__", ())):
@@ -126,10 +135,10 @@ def _loses_class(hint: Any, seen: tuple[Any, ...] = ()) -> bool:
     """Whether a value inside a dataclass's list or dict would be read back as a plain one."""
     origin, inner = get_origin(hint) or hint, get_args(hint)
     if isinstance(origin, TypeAliasType) and origin not in seen:
-        defaults = [each.__default__ for each in origin.__type_params__[len(inner) :]]
-        inner, seen = (*inner, *defaults, _resolve_alias(origin)), (*seen, origin)
-    elif isinstance(origin, NewType):
-        inner = (origin.__supertype__,)
+        defaults = [_default_of(origin, each) for each in origin.__type_params__[len(inner) :]]
+        inner, seen = (*inner, *defaults, _value_of(origin)), (*seen, origin)
+    elif isinstance(origin, NewType) and origin not in seen:
+        inner, seen = (_resolve(origin, lambda: origin.__supertype__),), (*seen, origin)
     is_class = dataclasses.is_dataclass(origin) or is_model(origin) or origin in (tuple, set)
     return is_class or any(_loses_class(each, seen) for each in inner)
 
