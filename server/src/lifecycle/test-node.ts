@@ -10,7 +10,8 @@ import { type NodeOptions, type RunningNode, startNode } from './node.ts';
 import type * as api from './test-node-api.ts';
 
 export type TestNode = api.TestNode;
-export type TestNodeOptions = api.TestNodeOptions & Pick<NodeOptions, 'logger' | 'gatewayLimits'>;
+export type TestNodeOptions = api.TestNodeOptions &
+  Pick<NodeOptions, 'logger' | 'gatewayLimits' | 'eventBytesMax'>;
 
 /** What a test node uses of the server that it runs. */
 export type TestedServer = Pick<RunningNode, 'address' | 'states' | 'dueInMs' | 'close'>;

@@ -7,6 +7,7 @@ import { type Client, type ConnectOptions, connect, t as formal, type Space } fr
 import * as contract from '@tuplet/proto/contract';
 import type { ExecutionContext } from 'ava';
 import { present } from '../../src/base/assert.ts';
+import type { PartitionId } from '../../src/base/ids.ts';
 import {
   startTestNode,
   type TestNode,
@@ -37,6 +38,8 @@ export interface House {
   sdkClient(options?: ConnectOptions): Promise<Client>;
   /** The partitions, as their leaders describe them. In a cluster, `describeNode` shows none. */
   partitions(): Promise<Partitions>;
+  /** Undoes the split that has created this partition. The clock moves a little. */
+  merge(child: PartitionId): Promise<void>;
   /** Undoes all splits at once. The clock moves a little. */
   mergeAll(): Promise<void>;
   /**
@@ -164,20 +167,37 @@ export async function startHouse(t: ExecutionContext, options?: HouseOptions): P
   const bare = bareClient();
   const leaders = server.leaderAddresses?.map(bareClient) ?? [bare];
   const partitions = (): Promise<Partitions> => ledPartitions(leaders);
+  const merge = (child: PartitionId): Promise<void> => undoSplit(node, server, child);
   const mergeAll = (): Promise<void> => undoSplits(node, server);
   const { map } = server;
   const changes = (): number => map.lineage.layout + (map.pendingChange === undefined ? 0 : 1);
   const isChanging = (): boolean => map.pendingChange !== undefined;
-  const layout = { mergeAll, changes, isChanging };
+  const layout = { merge, mergeAll, changes, isChanging };
   return { node, client, space, bare, bareClient, sdkClient, partitions, server, ...layout };
 }
 
-async function undoSplits(node: TestNode, { map, peerTransport }: ContractServer): Promise<void> {
-  for (let last = map.lineage.splits.at(-1); last; last = map.lineage.splits.at(-1)) {
-    if (map.pendingChange === undefined)
-      peerTransport.change({ kind: 'begin-merge', child: last.child }, () => undefined);
-    await node.advance(20);
-  }
+async function undoSplit(
+  node: TestNode,
+  server: ContractServer,
+  child: PartitionId,
+): Promise<void> {
+  while (server.map.lineage.partitions.includes(child)) await tryMerge(node, server, child);
+}
+
+async function tryMerge(
+  node: TestNode,
+  { map, peerTransport }: ContractServer,
+  child: PartitionId,
+): Promise<void> {
+  if (map.pendingChange === undefined)
+    peerTransport.change({ kind: 'begin-merge', child }, () => undefined);
+  await node.advance(20);
+}
+
+async function undoSplits(node: TestNode, server: ContractServer): Promise<void> {
+  const { map } = server;
+  for (let last = map.lineage.splits.at(-1); last; last = map.lineage.splits.at(-1))
+    await tryMerge(node, server, last.child);
   // Leaders drop their messages for merged partitions at their next ticks (M5).
   await node.advance(1_000);
 }

@@ -5,6 +5,7 @@ import { templateBytes } from '@tuplet/client/internal';
 import { decodeTuple, encodeValue, partitionOfId } from '@tuplet/proto';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
+import type { Term } from '../../src/base/ids.ts';
 import type { Row } from '../../src/core/partition/store/rows.ts';
 import { startNode } from '../../src/lifecycle/node.ts';
 import { startTestNode, type TestNode } from '../../src/lifecycle/test-node.ts';
@@ -196,6 +197,56 @@ test('a stream of the oldest events leaves out merged partitions that keep only 
   await using resumed = space.notify(users, { from, sync: true });
   t.like(await resumed.next(), { value: { tuple: ['user', 99] } });
   t.like(await resumed.next(), { value: { kind: 'synced' } });
+});
+
+test('a stream of the oldest events reads a partition that has split before its first event [8.3]', async (t) => {
+  const { space, split } = await start(t);
+  await split('user');
+  await putUsers(space, 0);
+  await using oldest = space.notify(users, { from: 'oldest' });
+  const got: unknown[] = [];
+  for await (const { tuple } of oldest) if (got.push(tuple?.[1]) === 10) break;
+  t.deepEqual(sorted(got), numbers(10));
+});
+
+test('a stream of the oldest events leaves out a merged partition if a later child has removed events [8.3, 8.4]', async (t) => {
+  const { client, space, mergeAll } = await start(t);
+  const split = () => client.admin.splitPartition({ space: 'jobs', tag: 'user' });
+  const { child } = await split();
+  const ids = await space.writeMany(numbers(10).map((id) => ['user', id, 0, '']));
+  const key = ids.findIndex((id) => partitionOfId(id) === child);
+  await mergeAll();
+  await space.put(['user', key, 1, '']);
+  await split();
+  for (const at of numbers(50)) await space.put(['user', key, 2 + at, 'x'.repeat(100_000)]);
+  await using oldest = space.notify(['user', key, m.rest], { from: 'oldest' });
+  const turns: unknown[] = [];
+  while (turns.at(-1) !== 51) turns.push((await oldest.next()).value?.tuple?.[2]);
+  t.deepEqual(turns, numbers(52).slice(-turns.length));
+});
+
+test('a cursor from before a split fails at once if the child was removed early [8.9]', async (t) => {
+  const { node, client, space, server, mergeAll } = await start(t, {
+    needsOneLayout: 'it removes a partition itself',
+  });
+  await using early = space.notify(users);
+  await early.ready;
+  const from = early.position ?? t.fail();
+  await early.return();
+  await client.admin.splitPartition({ space: 'jobs', tag: 'user' });
+  await mergeAll();
+  // This happens after a long outage between CLOSE and MERGE.
+  const { split, layout } = server.map.lineage.merges[0] ?? t.fail();
+  const removal = {
+    kind: 'remove-partition',
+    partition: split.child,
+    layout,
+    term: 9 as Term,
+  } as const;
+  server.peerTransport.change(removal, () => undefined);
+  while (server.map.lineage.groups.length > 1) await node.advance(1_000);
+  await using resumed = space.notify(users, { from });
+  t.like(await t.throwsAsync(resumed.next()), { reason: 'CURSOR_COMPACTED' });
 });
 
 test('a listing restarts if another partition has got the number of its own [8.14, 8.15]', async (t) => {

@@ -1,5 +1,6 @@
 /** Reads what a notify stream sends next: events, or present tuples (semantics 8.11). */
 
+import type { LogIndex } from '../../base/ids.ts';
 import { notifyMessageBytes } from '../../base/limits.ts';
 import type { EventsOutcome, Listing, TupleSlice } from '../../schema/gen/coordination.ts';
 import type { EventPlace, StoredTuple } from '../../schema/gen/results.ts';
@@ -71,9 +72,14 @@ export function readNext(
   return state.files.misses === misses ? slice : nothingYet;
 }
 
-/** Y10: whether a stream comes from a child, and needs nothing of its parent before their merge. */
-export function beginsAtMerge({ revision, layout }: ReadPlace): boolean {
-  return revision === 0 && layout > 0;
+/**
+ * Y10: the place in a parent of a stream that comes from a child, and needs nothing before their merge. No event has
+ * this place, and a stream that still needs the first event has position 0.
+ */
+export const onlyFromMerge: EventPlace = { revision: 0 as LogIndex, position: 1 };
+
+export function beginsAtMerge({ revision, position }: EventPlace): boolean {
+  return revision === onlyFromMerge.revision && position === onlyFromMerge.position;
 }
 
 /** The partition's first split or merge after a layout. */

@@ -28,6 +28,12 @@ export class Relatives {
     return this.#space.mayMove(cut, this.#template);
   }
 
+  /** Whether the child of this split had been removed when the stream began. */
+  isRemoved({ child, layout }: Split): boolean {
+    const merge = this.#space.lineage.mergeOf(child);
+    return merge?.removal !== undefined && merge.layout > layout;
+  }
+
   /** Call it for each merge that gives a place sides. */
   remember({ layout, split }: Merge): void {
     this.#cuts.set(layout, split.cut);

@@ -5,11 +5,15 @@
 
 import type { LogIndex, PartitionId } from '../../../base/ids.ts';
 import { notifyMessageBytes } from '../../../base/limits.ts';
-import { ancestry, type Lineage } from '../../../core/cluster/lineage.ts';
-import { allListed, beginsAtMerge } from '../../../core/partition/notify-listing.ts';
+import { ancestry, type Lineage, rootOf } from '../../../core/cluster/lineage.ts';
+import {
+  allListed,
+  beginsAtMerge,
+  type ReadPlace,
+} from '../../../core/partition/notify-listing.ts';
 import { beforeMerge } from '../../../core/partition/splits/family.ts';
 import { type Failure, invalid, isFailure } from '../../../schema/failure.ts';
-import type { Split } from '../../../schema/gen/map.ts';
+import type { Merge, Split } from '../../../schema/gen/map.ts';
 import type { EventPlace } from '../../../schema/gen/results.ts';
 import type {
   EventReader,
@@ -74,6 +78,8 @@ interface Start {
   readonly last: EventPlace;
   readonly eventLog: EventReader;
 }
+
+type OpenLogs = Map<PartitionId, Start>;
 
 export interface NotifySources {
   readonly spaces: SpaceDirectory;
@@ -161,10 +167,7 @@ export function openNotify(
     if (isFailure(ends)) return opened(ends);
     openEventSources(open, { places, follows: present.follows, lineage }, (starts) => {
       if (isFailure(starts)) return opened(starts);
-      const first =
-        request.cursor === 'oldest'
-          ? parentsFirst(afterLostMerges(starts, lineage), splits)
-          : starts;
+      const first = request.cursor === 'oldest' ? withoutGaps(starts, lineage) : starts;
       const read = request.sync ? first.map(withEmptyListing) : first;
       opened(new NotifyStream(eventSources, { ...parts, ends, places: read }));
     });
@@ -226,13 +229,13 @@ function placesOf(
   if (given === undefined || given === 'all')
     return new Map(connected(lines).map((each) => [each, given]));
   if (given === 'oldest') {
-    // The oldest events of a key can be in a partition that it has left.
-    const line = lines.flat();
-    const closed = lineage.groups.filter(
-      (each) =>
-        !lineage.partitions.includes(each) && mayMatch(each) && line.includes(lineage.heirOf(each)),
+    // All that the stream can open at a split, because each may have removed its first events.
+    const roots = new Set(lines.map(([root]) => root));
+    const splits = withUndone(lineage);
+    const family = lineage.groups.filter(
+      (each) => mayMatch(each) && roots.has(rootOf(splits, each)),
     );
-    return new Map([...line, ...closed].map((each) => [each, given]));
+    return new Map(family.map((each) => [each, given]));
   }
   const cursor = decodeCursor(given);
   if (cursor?.fingerprint !== fingerprint || cursor.places.size === 0) return cursorInvalid;
@@ -326,54 +329,56 @@ function openEventSources(
 }
 
 /**
- * Y10: a stream of the oldest events begins after a merge if its child is removed, or if the parent has removed events
- * since. Closes the logs of these children, which may remain for their histories.
+ * Y10: moves the starts of a stream of the oldest events forward until the events of each key have no gap. Closes the
+ * logs that it must not read, or not yet.
  */
-function afterLostMerges(starts: readonly Start[], lineage: Lineage): Start[] {
+function withoutGaps(starts: readonly Start[], lineage: Lineage): Start[] {
   const open = new Map(starts.map((start) => [start.partition, start]));
   const splits = withUndone(lineage);
-  for (const merge of lineage.merges.toReversed()) {
-    const { parent, child } = merge.split;
-    const isReused = splits.some((each) => each.child === parent && each.layout > merge.layout);
-    const start = isReused ? undefined : open.get(parent);
-    const atMerge = { revision: beforeMerge(merge), position: 0 };
-    if (merge.removal === undefined) {
-      if (start !== undefined && isBefore(start.place, atMerge)) continue;
-      open.get(child)?.eventLog.close();
-      open.delete(child);
-    }
-    if (start === undefined || start.place.layout > merge.layout) continue;
-    const from = isBefore(start.place, atMerge) ? atMerge : start.place;
-    open.set(parent, { ...start, place: { ...from, listed: allListed, layout: merge.layout } });
+  // The newest first, because skipping a split or a merge also skips all earlier events of its parent.
+  for (const change of [...splits, ...lineage.merges].sort((a, b) => b.layout - a.layout)) {
+    if ('split' in change) skipLostMerge(open, change, splits);
+    else skipLostSplit(open, change);
   }
+  // The stream opens these children when it reaches their splits.
+  for (const { parent, child, layout } of splits)
+    if (layout > (open.get(parent)?.place.layout ?? 0)) closeLog(open, child);
   return [...open.values()];
 }
 
-/**
- * Y10: a stream of the oldest events opens a child only at its split. But if the child has already removed events,
- * the parent begins after that split, so that the events of a key have no gap. Closes the logs that must wait.
- */
-function parentsFirst(starts: readonly Start[], splits: readonly Split[]): Start[] {
-  const open = new Map(starts.map((start) => [start.partition, start]));
-  for (const split of splits.toReversed()) {
-    const { parent, child, revision, layout } = split;
-    const [before, after] = [open.get(parent), open.get(child)];
-    if (before === undefined || after === undefined || before.place.layout > layout) continue;
-    if (
-      after.place.revision === placeAtBirth(split, after.place).revision &&
-      after.place.layout === 0
-    )
-      continue;
-    const atSplit = before.last.revision < revision ? before.last : { revision, position: 0 };
-    const from = isBefore(before.place, atSplit) ? atSplit : before.place;
-    open.set(parent, { ...before, place: { ...from, listed: allListed, layout } });
+/** Begins after a merge, and without its child, if that is removed or the parent begins later anyway. */
+function skipLostMerge(open: OpenLogs, merge: Merge, splits: readonly Split[]): void {
+  const { parent, child } = merge.split;
+  const isReused = splits.some((each) => each.child === parent && each.layout > merge.layout);
+  const start = isReused ? undefined : open.get(parent);
+  const atMerge = { revision: beforeMerge(merge), position: 0 };
+  if (merge.removal === undefined) {
+    if (start !== undefined && isBefore(start.place, atMerge)) return;
+    closeLog(open, child);
   }
-  for (const { parent, child, layout } of splits) {
-    if (layout <= (open.get(parent)?.place.layout ?? 0)) continue;
-    open.get(child)?.eventLog.close();
-    open.delete(child);
-  }
-  return [...open.values()];
+  if (start !== undefined) skipTo(open, start, { ...atMerge, layout: merge.layout });
+}
+
+/** Begins the parent after a split if the child does not begin at its birth. */
+function skipLostSplit(open: OpenLogs, split: Split): void {
+  const { revision, layout } = split;
+  const [parent, child] = [open.get(split.parent), open.get(split.child)];
+  if (parent === undefined || child === undefined) return;
+  const birth = placeAtBirth(split, child.place);
+  if (child.place.revision === birth.revision && child.place.layout === 0) return;
+  const atSplit = parent.last.revision < revision ? parent.last : { revision, position: 0 };
+  skipTo(open, parent, { ...atSplit, layout });
+}
+
+function skipTo(open: OpenLogs, start: Start, to: ReadPlace): void {
+  if (start.place.layout > to.layout) return;
+  const from = isBefore(start.place, to) ? to : start.place;
+  open.set(start.partition, { ...start, place: { ...from, listed: allListed, layout: to.layout } });
+}
+
+function closeLog(open: OpenLogs, partition: PartitionId): void {
+  open.get(partition)?.eventLog.close();
+  open.delete(partition);
 }
 
 /** A stream that has sent no tuple of a partition, or that sends only tuples, skips old events. */

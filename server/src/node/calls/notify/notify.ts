@@ -19,7 +19,7 @@ import {
   tuplesIn,
 } from '../../../core/partition/events/event-codec.ts';
 import { contentBytes } from '../../../core/partition/jobs/describe-tuples.ts';
-import { allListed } from '../../../core/partition/notify-listing.ts';
+import { allListed, onlyFromMerge } from '../../../core/partition/notify-listing.ts';
 import { ComparisonMeter } from '../../../core/partition/store/comparison-meter.ts';
 import type { Failure } from '../../../schema/failure.ts';
 import type { Listing, TupleSlice } from '../../../schema/gen/coordination.ts';
@@ -299,8 +299,9 @@ export class NotifyStream {
     // Otherwise a client could resume with later events of the parent, but without the child.
     this.#cursorWanted = true;
     if (!this.#relatives.mayMatch(split.cut)) return undefined;
-    // The stream has fallen so far behind that the number is in use again.
-    if (this.#readingOf(split.child) !== undefined) return 'compacted';
+    // The stream has fallen so far behind that the child is gone, and its number may be in use again.
+    if (this.#relatives.isRemoved(split) || this.#readingOf(split.child) !== undefined)
+      return 'compacted';
     if (this.#isPastEnd(parent, split.revision)) this.#ends.set(split.child, 0 as LogIndex);
     this.#open(split.child, placeAtBirth(split, parent.place));
     return undefined;
@@ -317,7 +318,7 @@ export class NotifyStream {
       child.hasEnded = true;
       this.#woken.delete(child.partition);
       if (parent === undefined) {
-        const place = { ...child.place, revision: 0 as LogIndex, layout: merge.layout - 1 };
+        const place = { ...child.place, ...onlyFromMerge, layout: merge.layout - 1 };
         this.#open(merge.split.parent, place);
       }
       // The parent needs to know how far the child has listed. Even a finished parent lists again after an earlier merge.

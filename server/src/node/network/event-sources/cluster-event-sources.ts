@@ -41,7 +41,7 @@ export class ClusterEventSources {
       host,
       invoke,
       isOwn: (partition) =>
-        this.#isOwn(partition) && host.hasReplica(partition) && this.ages.keepsUp(partition),
+        this.#isOwn(partition) && host.hasReplica(partition) && this.#keepsUp(partition),
       isOnlyVoter: (partition) => this.#votersOf(partition).length === 1,
       others: (partition) => this.#others(partition),
       readRevision: (partition, answer, space) =>
@@ -76,6 +76,13 @@ export class ClusterEventSources {
    */
   #isOwn(partition: PartitionId): boolean {
     return this.#votersOf(partition).includes(this.#options.self);
+  }
+
+  /** A leader without other voters needs no proof. A stream would wait for one until its next retry. */
+  #keepsUp(partition: PartitionId): boolean {
+    const { leaderOf, self } = this.#options;
+    const leadsAlone = this.#votersOf(partition).length === 1 && leaderOf(partition) === self;
+    return leadsAlone || this.ages.keepsUp(partition);
   }
 
   #votersOf(partition: PartitionId): readonly NodeId[] {
