@@ -47,7 +47,7 @@ const changeNames = [
 ];
 
 const help = `
-DefinitionChanges only the options that you pass. The change also applies to existing tuples.
+Changes only the options that you pass. The change also applies to existing tuples.
 It raises the version of the definition, so a program with the old one cannot undo it.
 
 To remove an option, use --no-unique, --no-ordered, --no-fair or --no-priority, a limit of 0, or a weight of 1.
