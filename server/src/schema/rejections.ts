@@ -83,6 +83,11 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
       'the template of an increment or an update needs plain values for the tag and its key (or its former key, while the tag is still split); to change any of several records, use transact with tx.read and tx.put',
   ],
   'no-match': ['CONDITION_FAILED', () => 'no tuple matches the template'],
+  'would-overtake': [
+    'CONDITION_FAILED',
+    () =>
+      'a tuple matches the template, but its definition forbids overtaking, and others wait for it',
+  ],
   'cancels-own': [
     'REQUEST_INVALID',
     () =>

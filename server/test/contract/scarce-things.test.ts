@@ -386,3 +386,19 @@ test('a made-up place is rejected, or at worst delays the waiters of its own spa
     await market.advance(6_000);
     t.deepEqual(await market.deliverFor('job', 'call'), ['job', 'call']);
   }));
+
+test('an increment that does not wait says that it must not overtake [15.4, 16.4]', async (t) => {
+  const { space } = await startHouse(t);
+  const atLeast = (amount: number) => ['gpus', 'all', m.atLeast(amount)] as const;
+  await space.define('gpus', { key: 1, unique: true, overtake: false });
+  await space.put(['gpus', 'all', 5]);
+  await space.write(['training']);
+  await using _worker = space.worker(['training'], (_, claim) =>
+    claim.complete((tx) => tx.increment(atLeast(8), 2, -8, { wait: true })),
+  );
+  while ((await space.count(['training'], { states: ['waiting'] })) === 0);
+  const borrow = space.transact((tx) => tx.increment(atLeast(1), 2, -1));
+  t.like(await t.throwsAsync(borrow, { message: /forbids overtaking/ }), {
+    reason: 'CONDITION_FAILED',
+  });
+});

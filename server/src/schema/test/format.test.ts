@@ -28,7 +28,7 @@ import { packRecord } from '../../node/storage/file-store.ts';
 import { serverReason } from '../job-reasons.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '25 2cc82977581e310d';
+const pinned = '26 a8684c1d8f8a3c4d';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {

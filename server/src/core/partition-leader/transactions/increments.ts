@@ -68,7 +68,7 @@ export class Increments {
       // As with `TryAcquire` of a fair semaphore.
       const isStrict = request.demand !== 0n && waitQueue.isStrict(row);
       if (isStrict && waiters.isKeptFrom(visitor, row, request.demand, true))
-        return { ...rejected('no-match'), position };
+        return { ...rejected('would-overtake'), position };
       if (!waiters.hasRoom(visitor, row, request))
         return [...reservations.countedOn(target)].find(aheadOf({ ...visitor, isQueued: true }));
     }
