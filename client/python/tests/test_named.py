@@ -237,12 +237,15 @@ type QuotedTree[T] = list["T | QuotedTree[T]"]
 type Lost = list[Undefined]  # noqa: F821
 type QuotedLost = list["Undefined"]  # noqa: F821
 type QuotedDefault[T = "Corner"] = list[T]
+type LostDefault[T = Undefined] = list[T]  # noqa: F821
 Corners = NewType("Corners", list["Corner"])
 Corner = make_dataclass("Corner", ["x"])
 Json = Union[int, list["Json"]]  # noqa: UP007
 
 
-@pytest.mark.parametrize("hint", [Many[int], list[Json], list[OneOf[int, str]], QuotedTree[int]])
+@pytest.mark.parametrize(
+    "hint", [Many[int], list[Json], list[OneOf[int, str]], QuotedTree[int], LostDefault[int]]
+)
 async def test_a_field_can_have_a_generic_or_recursive_alias(space, hint):
     cls = make_dataclass("Scores", [("all", hint)], module=__name__)
     await space.define(cls)

@@ -108,8 +108,8 @@ def _without_alias(hint: Any) -> Any:
         return hint
     if not all(isinstance(each, TypeVar) for each in alias.__type_params__):
         return hint
-    given = {x: _default_of(alias, x) for x in alias.__type_params__}
-    given.update(zip(alias.__type_params__, get_args(hint), strict=False))
+    given = dict(zip(alias.__type_params__, get_args(hint), strict=False))
+    given.update({x: _default_of(alias, x) for x in alias.__type_params__[len(given) :]})
     value = _value_of(alias)
     if isinstance(value, TypeVar):
         value = given[value]
