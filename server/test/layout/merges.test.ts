@@ -235,7 +235,7 @@ test('a cursor from before a split fails at once if the child was removed early 
   await early.return();
   await client.admin.splitPartition({ space: 'jobs', tag: 'user' });
   await mergeAll();
-  // This happens after a long outage between CLOSE and MERGE.
+  // This happens if the child's clock is ahead of its parent's.
   const { split, layout } = server.map.lineage.merges[0] ?? t.fail();
   const removal = {
     kind: 'remove-partition',

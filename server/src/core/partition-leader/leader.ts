@@ -13,6 +13,7 @@ import type {
   Sequence,
   SessionId,
   SpaceId,
+  TimestampMs,
 } from '../../base/ids.ts';
 import { reportDelayMsMax } from '../../base/limits.ts';
 import type {
@@ -218,8 +219,8 @@ export class Leader implements RowObserver {
   }
 
   /** M8: whether the partition can be removed. */
-  get isObsolete(): boolean {
-    return isObsolete(this.#context);
+  isObsolete(mergedAtMs: TimestampMs): boolean {
+    return isObsolete(this.#context, mergedAtMs);
   }
 
   /** Y2: call it in each turn before a split or a close. Returns whether the partition has finished its work for others. */

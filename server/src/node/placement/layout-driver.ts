@@ -117,11 +117,11 @@ export class LayoutDriver {
 
   #removeObsolete(): void {
     const { host, change } = this.#options;
-    for (const { split, layout, removal } of host.map.cluster.lineage.merges) {
+    for (const { split, layout, timestampMs, removal } of host.map.cluster.lineage.merges) {
       const { child: partition } = split;
       const term = host.epochOf(partition);
       if (removal !== undefined) this.#bury(partition, removal);
-      else if (term !== undefined && host.isObsolete(partition))
+      else if (term !== undefined && host.isObsolete(partition, timestampMs))
         change({ kind: 'remove-partition', partition, layout, term }, () => undefined);
     }
   }

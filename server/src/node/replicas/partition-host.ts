@@ -409,8 +409,8 @@ export class PartitionHost {
   }
 
   /** M8: whether this node leads a closed partition that nothing needs any more. */
-  isObsolete(partition: PartitionId): boolean {
-    return this.#parts.groups.partition(partition)?.leader?.isObsolete === true;
+  isObsolete(partition: PartitionId, mergedAtMs: TimestampMs): boolean {
+    return this.#parts.groups.partition(partition)?.leader?.isObsolete(mergedAtMs) === true;
   }
 
   /**

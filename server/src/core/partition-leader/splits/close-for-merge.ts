@@ -1,4 +1,5 @@
 /** What the leader of a child decides about its merge (protocol M2, M8). */
+import type { TimestampMs } from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { writeChildContents } from '../../../schema/gen/snapshot.ts';
 import {
@@ -25,10 +26,13 @@ export function encodedContents(context: LeaderBasics): Uint8Array | string {
   return encoded.length <= contentsBytesMax + restBytesMax ? encoded : 'it has grown';
 }
 
-/** Whether the partition has closed so long ago that no stream and no search needs it. */
-export function isObsolete({ state, ports }: LeaderBasics): boolean {
+/**
+ * Whether the partition has merged so long ago that no stream and no search needs it. The parent leads streams here
+ * for a while after `mergedAtMs`, which an outage can put long after the close.
+ */
+export function isObsolete({ state, ports }: LeaderBasics, mergedAtMs: TimestampMs): boolean {
   const { family, finished, limits } = state;
   const closedAtMs = family.closing?.timestampMs ?? Number.POSITIVE_INFINITY;
   const hasHistory = [...finished.spaces.values()].some(({ count }) => count > 0);
-  return ports.timestampMs() >= closedAtMs + limits.eventAgeMs && !hasHistory;
+  return ports.timestampMs() >= Math.max(closedAtMs, mergedAtMs) + limits.eventAgeMs && !hasHistory;
 }

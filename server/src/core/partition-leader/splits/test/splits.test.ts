@@ -1,7 +1,13 @@
 /** What the leader of a parent does for the tuples that its child may have (protocol Y5 to Y7). */
 
 import test from 'ava';
-import { idIn, type LogIndex, type PartitionId, type TupleId } from '../../../../base/ids.ts';
+import {
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type TimestampMs,
+  type TupleId,
+} from '../../../../base/ids.ts';
 import {
   attemptOf,
   incrementing,
@@ -68,6 +74,17 @@ test('M8: a child ignores the messages for an earlier partition with its number 
   };
   t.false(isConfirmed(1, 1));
   t.true(isConfirmed(2, 3));
+});
+
+test('M8: a child stays until its merge has expired, also if it has closed long before [8.3]', (t) => {
+  const [birth = t.fail()] = split(newGroup(1)).state.family.children;
+  const group = newGroup(child);
+  const { family, limits, revision, timestampMs } = group.state;
+  const agoMs = (ms: number) => (timestampMs - ms) as TimestampMs;
+  const closedAtMs = agoMs(limits.eventAgeMs);
+  family.addMerge({ split: birth, layout: 2, counter: 9, revision, timestampMs: closedAtMs });
+  t.true(group.leader?.isObsolete(closedAtMs));
+  t.false(group.leader?.isObsolete(agoMs(1_000)));
 });
 
 test('a parent confirms a message only after its child has the forwarded part [6.17]', (t) => {
