@@ -22,7 +22,7 @@ const restoredState = 'server/dist/src/core/partition/snapshot/restored-state.js
 const droppedSpaces = 'server/dist/src/node/calls/router/dropped-spaces.js';
 const exchange = 'server/dist/src/edge/api/exchange.js';
 const router = 'server/dist/src/node/calls/router/router.js';
-const links = 'server/dist/sim/cluster/sim-links.js';
+const laneQueue = 'server/dist/src/node/network/connections/lane-queue.js';
 
 function several(name: string, ...edits: readonly Edit[]): Mutant {
   return { world: 'cluster', name, edits };
@@ -217,11 +217,15 @@ export const clusterMutants: readonly Mutant[] = [
     'return this.#initialMembersOf(group).includes(this.#bootstrap.replica);',
     'return true;',
   ),
-  one(
-    'a full lane drops messages without breaking its link',
-    links,
-    'this.#break(keyOfIds(end.node.id, peer), connection, 0);',
-    '',
+  // The simulator has its own links.
+  tested(
+    'server/dist/src/node/network/connections/test/peer-links.test.js',
+    one(
+      'a full lane drops messages without breaking its link',
+      laneQueue,
+      "return overflow !== 'break';",
+      'return true;',
+    ),
   ),
   one(
     "the request to drop a space's tuples is not repeated",

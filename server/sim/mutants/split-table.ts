@@ -307,20 +307,20 @@ export const splitMutants: readonly Mutant[] = [
     one(
       'a stream of the oldest events reads a child beside its parent',
       notifyStart,
-      'layout <= (open.get(parent)?.place.layout ?? 0)',
-      'true',
+      'layout > (open.get(parent)?.place.layout ?? 0)',
+      'false',
     ),
     one(
       'a stream of the oldest events asks only the present partition of a key',
       notifyStart,
-      'lines.flat()',
-      'partitions',
+      'family.map(',
+      'partitions.map(',
     ),
     one(
       'a stream of the oldest events has a gap at a split',
       notifyStart,
-      'isBefore(before.place, atSplit) ? atSplit : before.place',
-      '{ revision: 1, position: 0 }',
+      'skipTo(open, parent, { ...atSplit, layout });',
+      'skipTo(open, parent, { revision: 1, position: 0, layout });',
     ),
   ]),
   ...killedBy('server/dist/test/contract/one-meaning.test.js', [

@@ -128,7 +128,7 @@ test('a link breaks if too many coordination frames are waiting, and both sides 
   const coordination: LaneRule = { framesMax: 100, bytesMax: 1_000_000, overflow: 'break' };
   const [a, b] = await pair({ rules: { [Lane.coordination]: coordination } });
   let queued = 0;
-  while (a.links.send(two, Lane.coordination, numbered(queued))) queued += 1;
+  while (queued <= 100 && a.links.send(two, Lane.coordination, numbered(queued))) queued += 1;
   t.is(queued, 100);
   t.false(a.links.isConnected(two), 'the link breaks at once');
   t.is(a.count('broken 2'), 0, 'the event follows later');
