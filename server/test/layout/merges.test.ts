@@ -12,6 +12,7 @@ import { startTestNode, type TestNode } from '../../src/lifecycle/test-node.ts';
 import {
   advanceUntil,
   BareSession,
+  eventuallyLike,
   type House,
   type HouseOptions,
   ifExists,
@@ -405,6 +406,31 @@ test('a test node spreads each tag that can split, and keeps it spread', async (
   t.deepEqual(await Promise.all(['job', 'pool', 'mail'].map(partitionsOf)), [3, 1, 1]);
   await space.define('job', { key: 2, version: 2 });
   t.is(await partitionsOf('job'), 3);
+});
+
+test('a claimed job does not count as done when a split or a merge moves it [3.16]', async (t) => {
+  const { client, space, split, mergeAll } = await start(t);
+  await putUsers(space, 0);
+  for (const id of numbers(10)) await space.claim(['user', id, m.rest]);
+  await split('user');
+  await mergeAll();
+  const tags = async () =>
+    (await client.admin.describeCluster({ withSpaces: true })).spaces.flatMap((each) => each.tags);
+  await eventuallyLike(t, tags, [{ tag: 'user', claimed: 10, done: 0 }]);
+});
+
+test('a quota counts each tuple once after a split and after a merge [10.11]', async (t) => {
+  const { node, client, space, split, mergeAll } = await start(t);
+  await client.admin.setSpaceQuotas('jobs', { maxTuples: 11 });
+  await putUsers(space, 0);
+  for (const change of [() => split('user'), mergeAll]) {
+    await change();
+    await node.advance(3_000);
+    await space.write(['user', 10]);
+    await node.advance(3_000);
+    t.like(await t.throwsAsync(space.write(['user', 11])), { reason: 'SPACE_FULL' });
+    await space.delete(['user', 10]);
+  }
 });
 
 test('the status shows which tags lie where, with their bytes and load', async (t) => {

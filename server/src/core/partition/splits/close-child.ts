@@ -104,7 +104,7 @@ function clear(state: SplitParts): void {
   const { tuples, jobs, definitions, waits, sessions, readers } = state;
   for (const row of rowsOf(state)) {
     jobs.delete(row);
-    tuples.remove(row);
+    tuples.removeMoved(row);
   }
   for (const { space } of definitions.all()) definitions.drop(space);
   for (const { job } of waits.all()) waits.delete(job);

@@ -69,7 +69,7 @@ export function* divide<State extends SplitParts>(
     const job = parent.jobs.get(row);
     if (job !== undefined) child.jobs.set(inChild(row), job);
     parent.jobs.delete(row);
-    parent.tuples.remove(row);
+    parent.tuples.removeMoved(row);
   }
   parent.division = undefined;
   if (parent.files.misses > misses) parent.isTainted = true;

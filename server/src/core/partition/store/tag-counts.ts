@@ -126,11 +126,16 @@ export class TagCounts {
     if (to === 'ready' && (tag.counts.ready === 1 || rows.id(row) < tag.oldest))
       tag.oldest = rows.id(row);
     if (from === 'claimed' && to === 'ready' && rows.failures(row) === 0) tag.kept += 1;
-    if (to === undefined && (from === 'claimed' || from === 'handed')) tag.done += 1;
     if (stored === number && to !== 'delayed') return;
     const isRetrying = to === 'delayed' && rows.failures(row) > 0;
     tag.retrying += Number(isRetrying) - Number(stored !== number);
     rows.setTag(row, isRetrying ? number + retryingFlag : number);
+  }
+
+  /** Call it before a tuple ends. It counts as done if a client has it. */
+  end(row: Row): void {
+    const [tag, state] = [this.#tagOf(row), this.#store.rows.state(row)];
+    if (tag !== undefined && (state === 'claimed' || state === 'handed')) tag.done += 1;
   }
 
   /** Call it before the contents of a tuple change, and `add` afterwards. */
@@ -138,9 +143,7 @@ export class TagCounts {
     const { rows } = this.#store;
     const tag = this.#tagOf(row);
     if (tag === undefined) return;
-    const { done } = tag;
     this.change(row, rows.state(row), undefined);
-    tag.done = done;
     if (rows.isReady(row)) tag.kept += 1;
   }
 

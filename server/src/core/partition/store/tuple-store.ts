@@ -515,6 +515,12 @@ export class TupleStore {
   }
 
   remove(row: Row): void {
+    this.tags.end(row);
+    this.removeMoved(row);
+  }
+
+  /** Removes a tuple that continues in another partition. */
+  removeMoved(row: Row): void {
     this.meter.addUpdate();
     const { rows } = this;
     const space = rows.space(row);
