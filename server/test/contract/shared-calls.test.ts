@@ -76,7 +76,9 @@ test('64 concurrent writes, or equal takes, need at most 4 log entries [4.4]', a
 });
 
 test('a loop of takes needs one log entry for each tuple and its receipt [4.18]', async (t) => {
-  const house = await warmHouse(t);
+  const house = await warmHouse(t, {
+    needsOneLayout: 'a tuple that a split may have moved needs a receipt of its own (K2)',
+  });
   const { space, client } = house;
   await space.writeMany(numbers(100).map((id) => ['task', id]));
   const entries = await entriesFor(house, async () => {
