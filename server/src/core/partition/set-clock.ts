@@ -7,7 +7,7 @@ import type { SplitParts } from './splits/split-parts.ts';
 
 /** Sets the clock forward or back to `nowMs`. Reads all rows, but is rarely needed. */
 export function setClock(
-  state: GridParts & Pick<SplitParts, 'requests' | 'timestampMs'>,
+  state: GridParts & Pick<SplitParts, 'family' | 'requests' | 'timestampMs'>,
   nowMs: TimestampMs,
 ): void {
   const { timestampMs: oldMs } = state;
@@ -17,6 +17,7 @@ export function setClock(
   state.sessions.moveTimes(moved);
   state.finished.moveTimes(moved, nowMs < oldMs ? nowMs : 0);
   state.eventLog.cutFuture(nowMs);
+  state.family.cutFuture(nowMs);
   state.requests.jumpedAtMs = nowMs;
   state.timestampMs = nowMs;
 }

@@ -27,12 +27,15 @@ export function encodedContents(context: LeaderBasics): Uint8Array | string {
 }
 
 /**
- * Whether the partition has merged so long ago that no stream and no search needs it. The parent leads streams here
+ * Whether the partition has merged so long ago that no stream and no search needs it. The parent sends streams here
  * for a while after `mergedAtMs`, which an outage can put long after the close.
  */
 export function isObsolete({ state, ports }: LeaderBasics, mergedAtMs: TimestampMs): boolean {
   const { family, finished, limits } = state;
   const closedAtMs = family.closing?.timestampMs ?? Number.POSITIVE_INFINITY;
   const hasHistory = [...finished.spaces.values()].some(({ count }) => count > 0);
-  return ports.timestampMs() >= Math.max(closedAtMs, mergedAtMs) + limits.eventAgeMs && !hasHistory;
+  const nowMs = ports.timestampMs();
+  // A merge far in the future comes from a wrong clock.
+  const isRecent = Math.abs(nowMs - mergedAtMs) < limits.eventAgeMs;
+  return nowMs >= closedAtMs + limits.eventAgeMs && !isRecent && !hasHistory;
 }

@@ -93,6 +93,13 @@ export class Family {
     return oldest;
   }
 
+  /** Call it when the clock is set. A merge with a later time would not expire until then. */
+  cutFuture(nowMs: TimestampMs): void {
+    this.merges = this.merges.map((merge) =>
+      merge.timestampMs > nowMs ? { ...merge, timestampMs: nowMs } : merge,
+    );
+  }
+
   #setSplits(splits: readonly Split[]): void {
     this.splits = splits;
     this.children = splits.filter(({ parent }) => parent === this.#partition);

@@ -132,7 +132,7 @@ export class TagCounts {
     rows.setTag(row, isRetrying ? number + retryingFlag : number);
   }
 
-  /** Call it before a tuple ends. It counts as done if a client has it. */
+  /** Counts a claimed or handed tuple as done. Call it before the tuple is removed. */
   end(row: Row): void {
     const [tag, state] = [this.#tagOf(row), this.#store.rows.state(row)];
     if (tag !== undefined && (state === 'claimed' || state === 'handed')) tag.done += 1;

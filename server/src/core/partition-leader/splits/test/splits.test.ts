@@ -85,6 +85,7 @@ test('M8: a child stays until its merge has expired, also if it has closed long 
   family.addMerge({ split: birth, layout: 2, counter: 9, revision, timestampMs: closedAtMs });
   t.true(group.leader?.isObsolete(closedAtMs));
   t.false(group.leader?.isObsolete(agoMs(1_000)));
+  t.true(group.leader?.isObsolete(agoMs(-3_600_000)), 'the clock of the parent was wrong');
 });
 
 test('a parent confirms a message only after its child has the forwarded part [6.17]', (t) => {

@@ -168,6 +168,17 @@ test('a lease keeps its time if a child is set back by hours before its merge, a
   t.true(Math.abs(tuples.rows.leaseEndMs(tuples.rowOf(id)) - toMs - 5_000) < 100);
 });
 
+test('a merge expires in time after the clocks are set back [4.33]', (t) => {
+  const { parent, young } = family();
+  parent.do(close(young));
+  const toMs = (young.timestampMs - 400 * 86_400_000) as TimestampMs;
+  for (const each of [parent, young]) each.do({ kind: 'set-clock', toMs }, 0);
+  t.deepEqual(
+    [parent.state.family.oldestMergeMs, young.state.family.closing?.timestampMs],
+    [toMs, toMs],
+  );
+});
+
 test('an outage during a merge counts for a lease, unless its tuple has a date in the future [4.33]', (t) => {
   const { parent, young } = family();
   const early = young.write('early', { slot, leaseMs: 500_000 });
