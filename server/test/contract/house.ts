@@ -63,9 +63,13 @@ export interface HouseOptions extends TestNodeOptions {
 }
 
 /** For tests that count on each tuple of a quota. */
-export const exactQuotas: HouseOptions = {
-  needsOneLayout: 'writes during a split or a merge can exceed a quota (10.11)',
-};
+export const exactQuotas: HouseOptions =
+  setup === 'churning'
+    ? {
+        needsOneNode: 'other nodes report their use late (10.11)',
+        needsOneLayout: 'writes during a split or a merge can exceed a quota (10.11)',
+      }
+    : {};
 
 /** A node, and the test that uses it at the moment. */
 interface Host {
