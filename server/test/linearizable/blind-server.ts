@@ -6,7 +6,7 @@ import { isMainThread } from 'node:worker_threads';
 const edits = [
   ['partition-leader/tuples/reads.js', 'state.intents.count > 0 &&', 'false &&'],
   ['transactions/transaction-reads.js', 'if (intents.count === 0)', 'if (true)'],
-  ['transactions/validations.js', 'if (intent !== undefined)', 'if (false)'],
+  ['transactions/validations.js', 'state.intents.count > 0', 'false'],
 ] as const;
 
 /** Node.js calls this in another thread, for each module. */
