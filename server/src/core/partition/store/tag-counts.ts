@@ -134,8 +134,10 @@ export class TagCounts {
 
   /** Counts a claimed or handed tuple as done. Call it before the tuple is removed. */
   end(row: Row): void {
-    const [tag, state] = [this.#tagOf(row), this.#store.rows.state(row)];
-    if (tag !== undefined && (state === 'claimed' || state === 'handed')) tag.done += 1;
+    const state = this.#store.rows.state(row);
+    if (state !== 'claimed' && state !== 'handed') return;
+    const tag = this.#tagOf(row);
+    if (tag !== undefined) tag.done += 1;
   }
 
   /** Call it before the contents of a tuple change, and `add` afterwards. */
