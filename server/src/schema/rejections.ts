@@ -86,7 +86,7 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   'would-overtake': [
     'CONDITION_FAILED',
     () =>
-      'a tuple matches the template, but its definition forbids overtaking, and others wait for it',
+      'a tuple matches the template, but its definition forbids overtaking, and others wait for it; let the increment wait for its turn',
   ],
   'cancels-own': [
     'REQUEST_INVALID',
