@@ -1,4 +1,5 @@
 /** The order in which waiters get a delivery, and searches that need several turns. */
+import { mock } from 'node:test';
 import { decodeTuple, type FieldPath, fieldPaths, type Template } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
@@ -224,6 +225,25 @@ test('a waiter finds its record behind many that an earlier one blocks [16.4]', 
   group.pass(2_000);
   addJob(group, 2, three, takesThree);
   t.deepEqual(woken(group), [2]);
+});
+
+test('a search does not ask each blocking waiter about each record [16.4]', (t) => {
+  const group = newGroup();
+  const keys = Array.from({ length: 500 }, (_, at) => 1 + at);
+  define(group, 'n', { forbidsOvertaking: true });
+  put(group, ...keys.map((key) => newTuple('n', key, 3)), newTuple('n', 0, 3));
+  const takesFive = { takes: false, amount: { field: 2, delta: -5 } };
+  for (const key of keys) addJob(group, key, template('n', key, range(5)), takesFive);
+  t.deepEqual(woken(group), []);
+  group.pass(2_000);
+  // The meter counts only comparisons of tuples.
+  const lookups = mock.method(Set.prototype, 'has');
+  addJob(group, 501, three, takesThree);
+  const ids = woken(group);
+  const count = lookups.mock.callCount();
+  lookups.mock.restore();
+  t.deepEqual(ids, [501]);
+  t.true(count < 20 * keys.length, `${count} lookups`);
 });
 
 test('a waiter gets a record whose reservation ends during its long search [16.1]', (t) => {

@@ -602,6 +602,24 @@ test('T12: a take is returned if one of its partitions fails [3.31]', (t) => {
   t.is(reasonOf(answers[0]), 'OUTCOME_UNKNOWN');
 });
 
+test('K2: a take from several partitions waits for its receipt only if one of them can have that tuple', (t) => {
+  const alternatives = ['seat', 'job'].map((value) => ({
+    matchers: [{ kind: 'actual', value } as const],
+    rest: true,
+  }));
+  const take = { ...takeOf(operation(), encodeTemplate(alternatives)), max: 4, waitMs: 0 };
+  const firstSteps = [1, 2, 3, 4].flatMap((partition) => {
+    const bench = new RouterBench();
+    const tuple = idIn(partition as PartitionId, 1) as TupleId;
+    bench.call({ ...take, receipt: { sequence: 1 as Sequence, tuple } } as Request);
+    return bench.sent();
+  });
+  const partitionsOf = (kind: string): Set<PartitionId> =>
+    new Set(firstSteps.filter(({ message }) => message.kind === kind).map(({ to }) => to));
+  t.is(partitionsOf('read').size, 2);
+  t.deepEqual(partitionsOf('acknowledge'), partitionsOf('read'));
+});
+
 test('a cancelled read is answered at once, and its waiters are removed [3.22]', (t) => {
   const bench = new RouterBench();
   const { number, answers } = bench.call(read({ waitMs: Number.POSITIVE_INFINITY }));
