@@ -7,7 +7,7 @@ import type { SplitParts } from './splits/split-parts.ts';
 
 /** Sets the clock forward or back to `nowMs`. Reads all rows, but is rarely needed. */
 export function setClock(
-  state: GridParts & Pick<SplitParts, 'family' | 'requests' | 'timestampMs'>,
+  state: GridParts & Pick<SplitParts, 'family' | 'level' | 'requests' | 'timestampMs'>,
   nowMs: TimestampMs,
 ): void {
   const { timestampMs: oldMs } = state;
@@ -18,6 +18,7 @@ export function setClock(
   state.finished.moveTimes(moved, nowMs < oldMs ? nowMs : 0);
   state.eventLog.cutFuture(nowMs);
   state.family.cutFuture(nowMs);
-  state.requests.jumpedAtMs = nowMs;
+  state.intents.overdue.clear();
   state.timestampMs = nowMs;
+  state.requests.noticeSetClock(state);
 }

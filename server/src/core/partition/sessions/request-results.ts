@@ -131,6 +131,19 @@ export class RequestResults {
     }
   }
 
+  /** Call it when the clock has been set. A result with a later time would stay until then, and so would all newer ones. */
+  noticeSetClock({ level, timestampMs: nowMs }: EntryStamp): void {
+    this.jumpedAtMs = nowMs;
+    for (const [key, share] of [...this.#shares]) {
+      const records = [...recordsOf(share.cut())];
+      if (records.every((record) => decodeHead(record).timestampMs <= nowMs)) continue;
+      const results = records.map(decode);
+      while (this.#shares.has(key)) this.#cutFirst(key);
+      for (const { request, result } of results)
+        this.add(request, { level, timestampMs: nowMs }, result);
+    }
+  }
+
   #isJump(fromMs: number, toMs: number): boolean {
     return toMs - fromMs >= jumpShare * this.#limits.requestResultMs;
   }

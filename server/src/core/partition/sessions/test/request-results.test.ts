@@ -103,6 +103,21 @@ test('after the clock has jumped with a new leader, no result is too old for 5 m
   t.is(resultIn(d.state, request(1)), undefined);
 });
 
+test('after the clock is set back, results stay for 5 minutes, and no longer [4.16, 4.33]', (t) => {
+  const d = new Driver();
+  const { requestResultMs } = d.state.limits;
+  write(d, request(1));
+  const toMs = (d.timestampMs - 2 * requestResultMs) as TimestampMs;
+  d.do({ kind: 'set-clock', toMs }, 0);
+  d.timestampMs = toMs;
+  write(d, request(2));
+  write(d, request(1), requestResultMs - 1);
+  t.is(d.ready().length, 2);
+  d.state.verify();
+  d.do({ kind: 'expire', tuples: [] }, 1);
+  t.is(d.state.requests.count, 0);
+});
+
 test('frequent elections do not keep old results [4.16]', (t) => {
   const d = new Driver({ eventBytesMax: 0 });
   write(d, request(1));

@@ -2,6 +2,7 @@
 import { mock } from 'node:test';
 import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
+import type { TimestampMs } from '../../../../base/ids.ts';
 import { SnapshotCut } from '../../snapshot/snapshot.ts';
 import { stateHashOf } from '../../snapshot/state-hash.ts';
 import { noRow } from '../../store/rows.ts';
@@ -154,4 +155,13 @@ test('a tuple whose lease an intent has prolonged is not overdue once it is clai
   t.true(isOverdue());
   d.claim(op(away, 1), id);
   t.false(isOverdue());
+});
+
+test('an overdue tuple is not remembered until the date of a wrong clock [4.33]', (t) => {
+  const d = keyedDriver();
+  d.prepare(attempt, [], { tuples: [d.put(['k', 1, 0], { leaseMs: 10 })] });
+  d.do({ kind: 'lead' }, 20);
+  t.is(d.state.intents.overdue.size, 1);
+  d.do({ kind: 'set-clock', toMs: 1 as TimestampMs }, 0);
+  t.is(d.state.intents.overdue.size, 0);
 });
