@@ -7,7 +7,7 @@ import type { SplitParts } from './splits/split-parts.ts';
 
 /** Sets the clock forward or back to `nowMs`. Reads all rows, but is rarely needed. */
 export function setClock(
-  state: GridParts & Pick<SplitParts, 'family' | 'level' | 'requests' | 'timestampMs'>,
+  state: GridParts & Pick<SplitParts, 'family' | 'requests' | 'timestampMs'>,
   nowMs: TimestampMs,
 ): void {
   const { timestampMs: oldMs } = state;
@@ -18,7 +18,8 @@ export function setClock(
   state.finished.moveTimes(moved, nowMs < oldMs ? nowMs : 0);
   state.eventLog.cutFuture(nowMs);
   state.family.cutFuture(nowMs);
+  // Their ends have moved, so these entries would only use memory until their old dates.
   state.intents.overdue.clear();
+  state.requests.jumpedAtMs = nowMs;
   state.timestampMs = nowMs;
-  state.requests.noticeSetClock(state);
 }

@@ -60,6 +60,8 @@ export class RequestResults {
   readonly #shares = new Map<number, Share>();
   /** When the oldest result of each share was stored. */
   readonly #oldest = new DeadlineHeap();
+  /** The same times, negated. It finds those in the future, which are from before the clock was set back. */
+  readonly #negated = new DeadlineHeap();
   /** Memory of the results in each space, in bytes. */
   readonly #held = new NumberMap<number>();
   readonly #writer = new Writer();
@@ -91,9 +93,10 @@ export class RequestResults {
   forgetMs(timestampMs: TimestampMs): number {
     const { requestResultMs } = this.#limits;
     const keptUntilMs = this.jumpedAtMs + requestResultMs;
-    if (timestampMs >= keptUntilMs || this.#shares.size === 0)
-      return this.#oldest.nextMs + 2 * requestResultMs;
-    return Math.min(keptUntilMs, timestampMs + (jumpShare * requestResultMs) / 2);
+    if (timestampMs < keptUntilMs && this.#shares.size > 0)
+      return Math.min(keptUntilMs, timestampMs + (jumpShare * requestResultMs) / 2);
+    const hasFutureResult = -this.#negated.nextMs > timestampMs;
+    return hasFutureResult ? timestampMs : this.#oldest.nextMs + 2 * requestResultMs;
   }
 
   /** Memory used, in bytes. */
@@ -131,19 +134,6 @@ export class RequestResults {
     }
   }
 
-  /** Call it when the clock has been set. A result with a later time would stay until then, and so would all newer ones. */
-  noticeSetClock({ level, timestampMs: nowMs }: EntryStamp): void {
-    this.jumpedAtMs = nowMs;
-    for (const [key, share] of [...this.#shares]) {
-      const records = [...recordsOf(share.cut())];
-      if (records.every((record) => decodeHead(record).timestampMs <= nowMs)) continue;
-      const results = records.map(decode);
-      while (this.#shares.has(key)) this.#cutFirst(key);
-      for (const { request, result } of results)
-        this.add(request, { level, timestampMs: nowMs }, result);
-    }
-  }
-
   #isJump(fromMs: number, toMs: number): boolean {
     return toMs - fromMs >= jumpShare * this.#limits.requestResultMs;
   }
@@ -165,7 +155,10 @@ export class RequestResults {
     }
     if (timestampMs - this.jumpedAtMs < requestResultMs) return;
     for (let each = 0; each < forgottenMax; each += 1) {
-      const key = this.#oldest.takeDue(timestampMs - requestResultMs);
+      // A result with a time in the future is older than the last jump. It would also keep all newer ones.
+      const key =
+        this.#oldest.takeDue(timestampMs - requestResultMs) ??
+        this.#negated.takeDue(-timestampMs - 1);
       if (key === undefined) return;
       this.#cutFirst(key);
     }
@@ -247,7 +240,7 @@ export class RequestResults {
     const key = shareOf(request);
     const share = this.#shares.get(key) ?? new Share();
     this.#shares.set(key, share);
-    if (share.count === 0) this.#oldest.set(key, timestampMs);
+    if (share.count === 0) this.#setOldest(key, timestampMs);
     share.append(record, request);
     this.#count(request, record.length, 1);
   }
@@ -272,11 +265,13 @@ export class RequestResults {
     const { bytes } = share;
     const request = share.cutFirst();
     this.#count(request, bytes - share.bytes, -1);
-    if (share.count > 0) this.#oldest.set(key, share.oldestTimestampMs);
-    else {
-      this.#oldest.delete(key);
-      this.#shares.delete(key);
-    }
+    if (share.count > 0) this.#setOldest(key, share.oldestTimestampMs);
+    else for (const table of [this.#oldest, this.#negated, this.#shares]) table.delete(key);
+  }
+
+  #setOldest(key: number, timestampMs: number): void {
+    this.#oldest.set(key, timestampMs);
+    this.#negated.set(key, -timestampMs);
   }
 }
 

@@ -236,7 +236,7 @@ test('a search does not ask each blocking waiter about each record [16.4]', (t) 
   for (const key of keys) addJob(group, key, template('n', key, range(5)), takesFive);
   t.deepEqual(woken(group), []);
   group.pass(2_000);
-  // The meter counts only comparisons of tuples.
+  // Each waiter has a set of the records that it blocks. The meter does not count lookups there.
   const lookups = mock.method(Set.prototype, 'has');
   addJob(group, 501, three, takesThree);
   const ids = woken(group);

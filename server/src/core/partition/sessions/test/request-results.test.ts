@@ -104,17 +104,18 @@ test('after the clock has jumped with a new leader, no result is too old for 5 m
 });
 
 test('after the clock is set back, results stay for 5 minutes, and no longer [4.16, 4.33]', (t) => {
-  const d = new Driver();
+  const d = new Driver({ eventBytesMax: 0 });
   const { requestResultMs } = d.state.limits;
-  write(d, request(1));
+  for (let n = 0; n < 300; n += 1) write(d, request(n));
   const toMs = (d.timestampMs - 2 * requestResultMs) as TimestampMs;
   d.do({ kind: 'set-clock', toMs }, 0);
   d.timestampMs = toMs;
-  write(d, request(2));
-  write(d, request(1), requestResultMs - 1);
-  t.is(d.ready().length, 2);
-  d.state.verify();
+  write(d, request(300));
+  write(d, request(0), requestResultMs - 1);
+  t.is(d.ready().length, 301);
   d.do({ kind: 'expire', tuples: [] }, 1);
+  t.is(d.state.nextForgetMs(), d.timestampMs, 'an idle partition needs another entry for the rest');
+  d.do({ kind: 'expire', tuples: [] }, 0);
   t.is(d.state.requests.count, 0);
 });
 

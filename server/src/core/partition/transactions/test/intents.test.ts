@@ -157,7 +157,7 @@ test('a tuple whose lease an intent has prolonged is not overdue once it is clai
   t.false(isOverdue());
 });
 
-test('an overdue tuple is not remembered until the date of a wrong clock [4.33]', (t) => {
+test('setting the clock forgets which tuples are overdue [4.33]', (t) => {
   const d = keyedDriver();
   d.prepare(attempt, [], { tuples: [d.put(['k', 1, 0], { leaseMs: 10 })] });
   d.do({ kind: 'lead' }, 20);

@@ -602,7 +602,7 @@ test('T12: a take is returned if one of its partitions fails [3.31]', (t) => {
   t.is(reasonOf(answers[0]), 'OUTCOME_UNKNOWN');
 });
 
-test('K2: a take from several partitions waits for its receipt only if one of them can have that tuple', (t) => {
+test('K2: a take from several partitions waits for its receipt only if the receipt is for one of them', (t) => {
   const alternatives = ['seat', 'job'].map((value) => ({
     matchers: [{ kind: 'actual', value } as const],
     rest: true,
