@@ -277,6 +277,9 @@ export const readerTemplateBytesMax: number = 4 * kibibyte;
  */
 export const outageMsMax: number = 4 * 24 * 3_600_000;
 
+/** Clocks that differ by more than this many ms are wrong (semantics 4.33). Replicas must agree on it. */
+export const skewMsMax = 30_000;
+
 /** Maximum size of the text that names the client of a claim, in bytes. */
 export const workerBytesMax = 256;
 

@@ -9,7 +9,7 @@ import {
 } from '@tuplet/proto';
 import type { TimestampMs } from '../../../base/ids.ts';
 import { outageMsMax } from '../../../base/limits.ts';
-import { deadlineOf } from '../jobs/job-life.ts';
+import { deadlineOf, moveJobTimers } from '../jobs/job-life.ts';
 import { endOf } from '../store/deadlines.ts';
 import type { Row } from '../store/rows.ts';
 import type { GridParts } from './definition-table.ts';
@@ -60,6 +60,7 @@ export function moveTimers(
     return isOlder(row) && hasFirstDelay(state, row) ? ms : moved(ms);
   });
   tuples.deadlines.reorder();
+  for (const row of state.jobs.rows()) if (isChosen(row)) moveJobTimers(state, row, moved);
 }
 
 function hasFirstDelay(

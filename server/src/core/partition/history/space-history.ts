@@ -179,8 +179,8 @@ export class SpaceHistory {
       // One job that is larger than the limit must not remove itself.
       const isNewest = count === this.#blocks.length - 1;
       if (!isOld && (this.#closedBytes <= bytesMax || isNewest)) break;
-      if (!isOld) this.cutMs = block.lastMs;
-      this.sinceMs = Math.max(this.sinceMs, block.lastMs + 1);
+      if (!isOld) this.cutMs = endMs(block);
+      this.sinceMs = Math.max(this.sinceMs, endMs(block) + 1);
       this.#release(block);
       count += 1;
     }
@@ -196,6 +196,7 @@ export class SpaceHistory {
     for (const [at, block] of this.#blocks.entries())
       if (endMs(block) > afterMs) this.#blocks[at] = { ...block, agesFromMs: moved(endMs(block)) };
     if (this.sinceMs > afterMs) this.sinceMs = Math.min(this.sinceMs, moved(this.sinceMs));
+    if (this.cutMs > afterMs) this.cutMs = moved(this.cutMs);
   }
 
   /** Replaces the jobs of a block by fewer ones. Returns false if the block has changed meanwhile. */

@@ -13,6 +13,7 @@
 
 import { present } from '../../../base/assert.ts';
 import type { SessionId, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
+import { skewMsMax } from '../../../base/limits.ts';
 import type {
   ClaimKey,
   ClaimLoss,
@@ -744,8 +745,12 @@ export function debounceJob(
   const job = state.jobs.of(row);
   const isUnstarted =
     !rows.isClaimed(row) && rows.deliveries(row) === 0 && job.ending === undefined;
-  const firstMs = job.restart?.sinceMs ?? (isUnstarted ? rows.writtenAtMs(row) : state.timestampMs);
-  const sinceMs = delayMsMax === undefined ? state.timestampMs : firstMs;
+  const { timestampMs: nowMs } = state;
+  // After the clock was set back, the longest delay must not count from a date in the future.
+  const hasFirstPut = isUnstarted && rows.writtenAtMs(row) <= nowMs + skewMsMax;
+  const firstMs = job.restart?.sinceMs ?? (hasFirstPut ? rows.writtenAtMs(row) : nowMs);
+  // `startOver` may have dated it later than now, so that its idempotency keys differ from those of the last run.
+  const sinceMs = delayMsMax === undefined && nowMs > firstMs ? nowMs : firstMs;
   const restart = { sinceMs, dueMs: Math.min(dueMs, sinceMs + (delayMsMax ?? never)) };
   if (!rows.isClaimed(row) && !mustFinish(job)) {
     startOver(state, row, restart.dueMs, sinceMs);
@@ -753,7 +758,7 @@ export function debounceJob(
   }
   change(state, row, { restart, steps: stepsWithInput(job, old) });
   // Otherwise the new run would never come.
-  if (rows.state(row) === 'dead') forgetFailures(state, row, state.timestampMs);
+  if (rows.state(row) === 'dead') forgetFailures(state, row, nowMs);
   else reconsiderWait(state, row);
 }
 
@@ -790,6 +795,17 @@ export function beginNextRun(
 function restartJob(state: JobParts, row: Row, restart: Restart): void {
   beginNextRun(state, row, restart);
   state.eventLog.add('returned', state, row);
+}
+
+/** Converts the timers that a job has besides its delay and its lease to another clock (semantics 4.33). */
+export function moveJobTimers(state: JobParts, row: Row, moved: (timeMs: number) => number): void {
+  const { restart, redrivenWait } = state.jobs.of(row);
+  if (restart !== undefined) {
+    const sinceMs = moved(restart.sinceMs) as TimestampMs;
+    change(state, row, { restart: { ...restart, sinceMs, dueMs: moved(restart.dueMs) } });
+  }
+  if (redrivenWait !== undefined)
+    change(state, row, { redrivenWait: { ...redrivenWait, dueMs: moved(redrivenWait.dueMs) } });
 }
 
 // Dead jobs.

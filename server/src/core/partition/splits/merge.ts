@@ -2,7 +2,7 @@
 import { CompiledCut, keyOf } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { counterOfRevision, type PartitionId, type Sequence } from '../../../base/ids.ts';
-import { outageMsMax } from '../../../base/limits.ts';
+import { outageMsMax, skewMsMax } from '../../../base/limits.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import type { MergeCommand, SpaceDefinition } from '../../../schema/gen/log.ts';
 import type { Cut, Merge } from '../../../schema/gen/map.ts';
@@ -25,8 +25,6 @@ import { writeTuple } from '../tuples/write.ts';
 import type { SplitParts } from './split-parts.ts';
 
 const never = Number.POSITIVE_INFINITY;
-/** The clocks of two partitions can differ by this much although neither is wrong, in ms. */
-const skewMsMax = 30_000;
 
 /** Returns false if the child has merged before. */
 export function applyMerge(state: SplitParts, { number, closed }: MergeCommand): boolean {

@@ -1,10 +1,43 @@
 import test from 'ava';
-import type { Sequence, SessionId, TimestampMs } from '../../../base/ids.ts';
+import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { Command } from '../../../schema/gen/log.ts';
-import { beginWait, claimJob } from '../jobs/job-life.ts';
+import { beginWait, claimJob, redriveWait } from '../jobs/job-life.ts';
 import { SnapshotCut } from '../snapshot/snapshot.ts';
 import { stateHashOf } from '../snapshot/state-hash.ts';
-import { Driver, loadState } from './testing-driver.ts';
+import { completing, putting } from './testing-changes.ts';
+import { away, Driver, home, loadState, op, record } from './testing-driver.ts';
+
+const hourMs = 3_600_000;
+
+/** A partition with the unique tag `k`, whose clock has room to go back. */
+class ClockDriver extends Driver {
+  #sequence = 0;
+
+  constructor() {
+    super({ doneBlockBytes: 1 });
+    this.timestampMs = Date.UTC(2027, 0);
+    this.know(away);
+    this.defineKey('k');
+  }
+
+  setClock(byMs: number): void {
+    const toMs = (this.timestampMs + byMs) as TimestampMs;
+    this.do({ kind: 'set-clock', toMs }, 0);
+    this.timestampMs = toMs;
+  }
+
+  run(id: TupleId): ReturnType<Driver['claim']> {
+    this.#sequence += 1;
+    const sequence = this.#sequence;
+    const claim = this.claim(op(away, sequence, sequence), id);
+    this.receipt(away, sequence, id, sequence + 1);
+    return claim;
+  }
+
+  delayMsOf(id: TupleId): number {
+    return this.state.tuples.rows.dueMs(this.state.tuples.rowOf(id)) - this.timestampMs;
+  }
+}
 
 test('leases end in order after some have kept their dates and others have not [4.33]', (t) => {
   const d = new Driver();
@@ -61,4 +94,68 @@ test('a wait that lasts until the deadline of its job does not end early if the 
   d.do({ kind: 'set-clock', toMs: (writtenMs - 30_000) as TimestampMs });
   t.deepEqual(d.state.expiredRows((writtenMs + 59_000) as TimestampMs), []);
   t.deepEqual(d.state.expiredRows((writtenMs + 61_000) as TimestampMs), [tuple]);
+});
+
+for (const hours of [-10_000, -24, 24]) {
+  const title = `if the clock is set by ${hours} hours`;
+
+  test(`the next run of a debounced job keeps its delay ${title} [4.33, 15.7]`, (t) => {
+    const d = new ClockDriver();
+    const id = d.put(['k', 1, 0]);
+    const claim = d.run(id);
+    d.put(['k', 1, 1], { delayMs: 1_000 });
+    d.setClock(hours * hourMs);
+    d.commit([completing(claim)]);
+    t.is(d.delayMsOf(id), 1_000);
+  });
+
+  test(`puts delay a job for at most its longest delay ${title} [4.33, 15.7]`, (t) => {
+    const d = new ClockDriver();
+    const id = d.put(['k', 1, 0], { delayMs: 1_000 });
+    d.setClock(hours * hourMs);
+    for (let puts = 0; puts < 10 && d.delayMsOf(id) > 0; puts += 1) {
+      d.commit([putting(record(['k', 1, puts], { delayMs: 1_000 }), 5_000)]);
+      d.timestampMs += 500;
+    }
+    t.true(d.delayMsOf(id) <= 0);
+  });
+
+  test(`a redriven wait keeps its timeout ${title} [4.33]`, (t) => {
+    const d = new ClockDriver();
+    const id = d.put(['k', 1, 0]);
+    const row = d.state.tuples.rowOf(id);
+    const wait = { name: 'pause', need: undefined, timeoutMs: hourMs, partitions: [] };
+    d.run(id);
+    beginWait(d.state, row, { kind: 'wait', ...wait });
+    redriveWait(d.state, row);
+    d.timestampMs += 1_000;
+    d.do({ kind: 'lead' });
+    d.setClock(hours * hourMs);
+    d.run(id);
+    beginWait(d.state, row, { kind: 'wait', ...wait });
+    t.is(d.delayMsOf(id), hourMs - 1_000);
+  });
+
+  test(`a history reports a cut for as long as it keeps jobs ${title} [4.33, 13.3]`, (t) => {
+    const d = new ClockDriver();
+    const mapTimestampMs = 1 as TimestampMs;
+    d.do({ kind: 'keep-done', space: home, mapTimestampMs, keepMs: hourMs, bytesMax: 1 });
+    for (const key of [1, 2, 3]) d.commit([completing(d.run(d.put(['k', key, 0])))]);
+    const history = d.state.finished.spaces.get(home);
+    d.setClock(hours * hourMs);
+    t.true(history?.isCut(d.timestampMs));
+    d.do({ kind: 'expire', tuples: [] }, hourMs);
+    t.false(history?.isCut(d.timestampMs));
+    t.is(history?.sinceMs, d.timestampMs - hourMs + 1);
+  });
+}
+
+test('the runs of a debounced job have different dates, also while the clock stands still [15.7]', (t) => {
+  const d = new ClockDriver();
+  const id = d.put(['k', 1, 0]);
+  const claim = d.run(id);
+  d.put(['k', 1, 1], { delayMs: 1_000 });
+  d.commit([completing(claim)]);
+  d.put(['k', 1, 2], { delayMs: 1_000 });
+  t.is(d.state.tuples.rows.writtenAtMs(d.state.tuples.rowOf(id)), (d.timestampMs + 1) as never);
 });

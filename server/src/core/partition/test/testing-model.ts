@@ -745,7 +745,8 @@ export class StateModel {
     const isClaimed = tuple.state === 'claimed';
     const isNew = !isClaimed && tuple.deliveries === 0 && !tuple.ending;
     const firstMs = tuple.restart?.sinceMs ?? (isNew ? tuple.writtenAtMs : this.timestampMs);
-    const sinceMs = delayMsMax === undefined ? this.timestampMs : firstMs;
+    const sinceMs =
+      delayMsMax === undefined && this.timestampMs > firstMs ? this.timestampMs : firstMs;
     const dueMs = Math.min(wantedMs, sinceMs + (delayMsMax ?? Infinity));
     if (!isClaimed && !mustFinish(tuple)) {
       this.#startOver(tuple, dueMs, sinceMs);

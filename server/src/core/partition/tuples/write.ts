@@ -10,6 +10,7 @@ import {
   type TimestampMs,
   type TupleId,
 } from '../../../base/ids.ts';
+import { skewMsMax } from '../../../base/limits.ts';
 import type { NewTuple } from '../../../schema/gen/log.ts';
 import type { TupleState, WrittenTuple } from '../../../schema/gen/results.ts';
 import { dueAt } from '../events/event-codec.ts';
@@ -37,9 +38,6 @@ const clockStartMs = 1_577_836_800_000;
 const countersPerMs = 8;
 /** Reached in 2054, or with a wrong clock. Half of the counters remain, and then grow by one for each write. */
 const clockCounterMax = 2 ** 43;
-
-/** Clocks that differ by more than this many ms are wrong (semantics 4.33). Replicas must agree on it. */
-const skewMsMax = 30_000;
 
 const never = Number.POSITIVE_INFINITY;
 
