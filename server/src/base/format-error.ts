@@ -4,7 +4,7 @@
  * The format of data folders, backups and the messages between nodes. A version reads only its own.
  * `schema/test/format.test.ts` fails when it must be raised.
  */
-export const dataFormat: number = 26;
+export const dataFormat: number = 27;
 
 /** Describes data of another version, which this one cannot read. */
 interface FormatFound {

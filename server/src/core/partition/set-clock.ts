@@ -15,11 +15,11 @@ export function setClock(
   moveTimers(state, [oldMs, nowMs], () => true);
   for (const { takes } of state.definitions.all()) takes.moveTimes(oldMs, moved);
   state.sessions.moveTimes(moved);
-  state.finished.moveTimes(moved, nowMs < oldMs ? nowMs : 0);
   state.eventLog.cutFuture(nowMs);
   state.family.cutFuture(nowMs);
-  // Their ends have moved, so these entries would only use memory until their old dates.
+  // The leases and claims have moved, so the ends in this table no longer match them.
   state.intents.overdue.clear();
   state.requests.jumpedAtMs = nowMs;
   state.timestampMs = nowMs;
+  state.finished.moveTimes(moved, nowMs < oldMs ? nowMs : 0);
 }

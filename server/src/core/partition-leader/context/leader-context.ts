@@ -1,7 +1,7 @@
 import { assert } from '../../../base/assert.ts';
 import { Charges } from '../../../base/call-memory.ts';
 import type { CallId, LogIndex, PartitionId, RouterId, Term, TupleId } from '../../../base/ids.ts';
-import { agesPerMs, type StateLimits } from '../../../base/limits.ts';
+import { agesPerMs, type StateLimits, skewMsMax } from '../../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { Command, HandCommand, Intent } from '../../../schema/gen/log.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
@@ -127,7 +127,9 @@ export class LeaderContext implements LeaderBasics {
 
   /** Returns increasing ages, as of transactions that begin now. */
   nextAge(): number {
-    this.#lastAge = Math.max(this.#lastAge + 1, this.ports.timestampMs() * agesPerMs);
+    const age = this.ports.timestampMs() * agesPerMs;
+    const wasSetBack = this.#lastAge - age > skewMsMax * agesPerMs;
+    this.#lastAge = wasSetBack ? age : Math.max(this.#lastAge + 1, age);
     return this.#lastAge;
   }
 

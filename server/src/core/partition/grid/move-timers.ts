@@ -60,7 +60,8 @@ export function moveTimers(
     return isOlder(row) && hasFirstDelay(state, row) ? ms : moved(ms);
   });
   tuples.deadlines.reorder();
-  for (const row of state.jobs.rows()) if (isChosen(row)) moveJobTimers(state, row, moved);
+  for (const row of state.jobs.rows())
+    if (isChosen(row)) moveJobTimers(state, row, moved, undoesOutage ? nowMs : 0);
 }
 
 function hasFirstDelay(

@@ -258,6 +258,9 @@ export class SpaceHistory {
     const sum = (blocks: readonly Block[]): number =>
       blocks.reduce((bytes, { size }) => bytes + size, 0);
     assert(sum(this.#blocks) === this.#closedBytes, 'wrong size of a history');
+    // Replicas call `trim` at different entries, so it must have nothing to do before `dueMs`.
+    const isTrimmed = this.#closedBytes <= this.options.bytesMax || this.#blocks.length <= 1;
+    assert(isTrimmed, 'a history must not exceed its limit');
     const unspilled = this.#blocks.filter(({ place }) => place.kind === 'memory');
     assert(sum(unspilled) === this.#unspilledBytes, 'wrong memory size of a history');
     const counts = this.#blocks.reduce((all, { count }) => all + count, this.#open.count);

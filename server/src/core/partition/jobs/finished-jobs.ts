@@ -114,12 +114,10 @@ export class FinishedJobs {
     if (this.#dueMs <= this.#state.timestampMs) this.#trim();
   }
 
-  /** Call it when the partition's clock is set. See `SpaceHistory.moveTimes`. */
+  /** Call it after the partition's clock was set. See `SpaceHistory.moveTimes`. */
   moveTimes(moved: (timeMs: number) => number, afterMs: number): void {
-    for (const history of this.#spaces.values()) {
-      history.moveTimes(moved, afterMs);
-      this.#dueMs = Math.min(this.#dueMs, history.dueMs);
-    }
+    for (const history of this.#spaces.values()) history.moveTimes(moved, afterMs);
+    this.#trim();
   }
 
   /** Records the end of a job. Call it while the tuple still exists. */

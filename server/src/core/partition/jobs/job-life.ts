@@ -749,7 +749,7 @@ export function debounceJob(
   // After the clock was set back, the longest delay must not count from a date in the future.
   const hasFirstPut = isUnstarted && rows.writtenAtMs(row) <= nowMs + skewMsMax;
   const firstMs = job.restart?.sinceMs ?? (hasFirstPut ? rows.writtenAtMs(row) : nowMs);
-  // `startOver` may have dated it later than now, so that its idempotency keys differ from those of the last run.
+  // Never move the date back: `startOver` may have raised it to get new idempotency keys.
   const sinceMs = delayMsMax === undefined && nowMs > firstMs ? nowMs : firstMs;
   const restart = { sinceMs, dueMs: Math.min(dueMs, sinceMs + (delayMsMax ?? never)) };
   if (!rows.isClaimed(row) && !mustFinish(job)) {
@@ -797,14 +797,19 @@ function restartJob(state: JobParts, row: Row, restart: Restart): void {
   state.eventLog.add('returned', state, row);
 }
 
-/** Converts the timers that a job has besides its delay and its lease to another clock (semantics 4.33). */
-export function moveJobTimers(state: JobParts, row: Row, moved: (timeMs: number) => number): void {
+/** Converts the timers that a job has besides its delay and its lease to another clock (semantics 4.33). A put until `afterMs` keeps its dates. */
+export function moveJobTimers(
+  state: JobParts,
+  row: Row,
+  moved: (timeMs: number) => number,
+  afterMs: number,
+): void {
   const { restart, redrivenWait } = state.jobs.of(row);
-  if (restart !== undefined) {
+  if (restart !== undefined && restart.sinceMs > afterMs) {
     const sinceMs = moved(restart.sinceMs) as TimestampMs;
     change(state, row, { restart: { ...restart, sinceMs, dueMs: moved(restart.dueMs) } });
   }
-  if (redrivenWait !== undefined)
+  if (redrivenWait !== undefined && redrivenWait.dueMs !== deadlineOf(state, row))
     change(state, row, { redrivenWait: { ...redrivenWait, dueMs: moved(redrivenWait.dueMs) } });
 }
 

@@ -155,7 +155,7 @@ export class RequestResults {
     }
     if (timestampMs - this.jumpedAtMs < requestResultMs) return;
     for (let each = 0; each < forgottenMax; each += 1) {
-      // A result with a time in the future is older than the last jump. It would also keep all newer ones.
+      // A result from the future is older than the last jump. It must not block the removal of later ones.
       const key =
         this.#oldest.takeDue(timestampMs - requestResultMs) ??
         this.#negated.takeDue(-timestampMs - 1);

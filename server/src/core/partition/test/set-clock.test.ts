@@ -13,8 +13,8 @@ const hourMs = 3_600_000;
 class ClockDriver extends Driver {
   #sequence = 0;
 
-  constructor() {
-    super({ doneBlockBytes: 1 });
+  constructor(doneBlockBytes = 1) {
+    super({ doneBlockBytes });
     this.timestampMs = Date.UTC(2027, 0);
     this.know(away);
     this.defineKey('k');
@@ -148,6 +148,21 @@ for (const hours of [-10_000, -24, 24]) {
     t.false(history?.isCut(d.timestampMs));
     t.is(history?.sinceMs, d.timestampMs - hourMs + 1);
   });
+
+  test(`a full history stays the same on a replica from a snapshot ${title} [4.33, 13.3]`, (t) => {
+    const d = new ClockDriver(300);
+    const options = { mapTimestampMs: 1 as TimestampMs, keepMs: 8 * hourMs, bytesMax: 900 };
+    d.do({ kind: 'keep-done', space: home, ...options });
+    const history = d.state.finished.spaces.get(home) ?? t.fail();
+    for (let key = 1; history.open.count === 0 || history.bytes <= options.bytesMax; key += 1)
+      d.commit([completing(d.run(d.put(['k', key, 0])))]);
+    d.setClock(hours * hourMs);
+    const state = loadState([new SnapshotCut(d.state).next(1e9) as Uint8Array], d.state.limits);
+    const loaded = Object.assign(new Driver(), { state, timestampMs: d.timestampMs });
+    for (const each of [d, loaded]) each.do({ kind: 'expire', tuples: [] }, 1);
+    t.is(stateHashOf(state), stateHashOf(d.state));
+    t.true(history.bytes <= options.bytesMax);
+  });
 }
 
 test('the runs of a debounced job have different dates, also while the clock stands still [15.7]', (t) => {
@@ -158,4 +173,34 @@ test('the runs of a debounced job have different dates, also while the clock sta
   d.commit([completing(claim)]);
   d.put(['k', 1, 2], { delayMs: 1_000 });
   t.is(d.state.tuples.rows.writtenAtMs(d.state.tuples.rowOf(id)), (d.timestampMs + 1) as never);
+});
+
+test('a put during a run keeps its date if the clock goes ahead later, and is set back [4.33, 15.7]', (t) => {
+  const d = new ClockDriver();
+  const id = d.put(['k', 1, 0]);
+  const claim = d.run(id);
+  d.put(['k', 1, 1], { delayMs: 2 * hourMs });
+  d.do({ kind: 'lead' }, hourMs);
+  d.setClock(-hourMs);
+  d.commit([completing(claim)]);
+  t.is(d.delayMsOf(id), 2 * hourMs);
+});
+
+test('a redriven wait lasts until the deadline of its job if the clock is set back [4.33, 5.24]', (t) => {
+  const d = new ClockDriver();
+  const id = d.write('job');
+  const row = d.state.tuples.rowOf(id);
+  const claimAndWait = (): void => {
+    const operation = { session: 1 as SessionId, sequence: 1 as Sequence };
+    const options = { failuresMax: 0, detached: true, deadlineMs: 2 * hourMs };
+    claimJob(d.state, row, operation, { ...options, timeoutMs: undefined });
+    const wait = { name: 'pause', need: undefined, timeoutMs: 48 * hourMs, partitions: [] };
+    beginWait(d.state, row, { kind: 'wait', ...wait });
+  };
+  claimAndWait();
+  redriveWait(d.state, row);
+  d.do({ kind: 'lead' }, hourMs);
+  d.setClock(-hourMs);
+  claimAndWait();
+  t.is(d.delayMsOf(id), 2 * hourMs);
 });

@@ -3,7 +3,7 @@
 import { decodeTuple, encodeTuple, fieldPaths, type Template, type Value } from '@tuplet/proto';
 import test from 'ava';
 import { present } from '../../../../base/assert.ts';
-import type { SpaceId, TupleId } from '../../../../base/ids.ts';
+import type { SpaceId, TimestampMs, TupleId } from '../../../../base/ids.ts';
 import { agesPerMs, type StateLimits } from '../../../../base/limits.ts';
 import { toByteString } from '../../../../schema/fields.ts';
 import type { Query, Reading, RequestedPart } from '../../../../schema/gen/coordination.ts';
@@ -759,6 +759,21 @@ test('Q3: an older transaction that has not waited leaves a woken waiter the tup
   here.receive(1, { kind: 'validate', ...keep });
   here.settle();
   t.deepEqual([reads.length, answers(here)], [1, []]);
+});
+
+test('Q3: a newer transaction leaves a woken waiter its record, also after the clock was set back [16.5, 4.33]', (t) => {
+  const [here] = newPair();
+  const wakeAt = (timestampMs: number, call: number, key: string): void => {
+    here.nowMs = timestampMs;
+    here.state.timestampMs = timestampMs as TimestampMs;
+    waitFor(here, call, { ...needOf(template('account', key, range(1))), takes: false });
+    commit(here, 20 + call, part(here, [setting(1, key)]));
+    t.true(answers(here).includes(`${call} CONFLICT`));
+  };
+  wakeAt(1_000_000, 5, 'b');
+  wakeAt(2_000, 6, 'a');
+  commit(here, 2_001 * agesPerMs, part(here, [setting(0)]));
+  t.deepEqual(answers(here), []);
 });
 
 test('Q2: a woken waiter keeps its place although its read must wait beyond its turn [16.5]', (t) => {
