@@ -47,21 +47,37 @@ export function moveTimers(
   const moved = movedBy(byMs);
   // Such a tuple was written before the clock went ahead, so its lease and delay have the right dates.
   const isOlder = (row: Row): boolean => undoesOutage && rows.writtenAtMs(row) <= nowMs;
-  // A deadline and `until` are dates. If a wait ended before them, its job would continue too early.
-  const isDate = (row: Row, ms: number): boolean =>
-    rows.isDelayedOrWaiting(row) &&
-    (ms === deadlineOf(state, row) || ms === state.jobs.of(row).wait?.untilMs);
   rows.changeTimes('leases', (row, ms) =>
     !isChosen(row) || (ms > oldMs && isOlder(row)) ? ms : moved(ms),
   );
   rows.changeTimes('dues', (row, ms) => {
-    if (!isChosen(row) || isDate(row, ms)) return ms;
+    if (!isChosen(row)) return ms;
     if (rows.state(row) === 'delayed' && tuples.matches(row, cronSchedules)) return nowMs;
-    return isOlder(row) && hasFirstDelay(state, row) ? ms : moved(ms);
+    if (isOlder(row) && hasFirstDelay(state, row)) return ms;
+    return rows.isDelayedOrWaiting(row)
+      ? endOfPause(state, row, [ms, moved(ms)], nowMs)
+      : moved(ms);
   });
   tuples.deadlines.reorder();
   for (const row of state.jobs.rows())
     if (isChosen(row)) moveJobTimers(state, row, moved, undoesOutage ? nowMs : 0);
+}
+
+/** When a delay or a wait ends by the new clock. The job's deadline and `until` limit it, and they are dates. */
+function endOfPause(
+  state: GridParts,
+  row: Row,
+  [oldEndMs, movedEndMs]: readonly [number, number],
+  nowMs: number,
+): number {
+  const { wait } = state.jobs.of(row);
+  const limits = wait?.hasTimedOut ? undefined : wait;
+  const dateMs = Math.min(deadlineOf(state, row), limits?.untilMs ?? Number.POSITIVE_INFINITY);
+  if (oldEndMs > dateMs) return movedEndMs;
+  if (oldEndMs < dateMs) return Math.min(movedEndMs, dateMs);
+  if (wait !== undefined) return Math.min(dateMs, endOf(nowMs as TimestampMs, limits?.timeoutMs));
+  // The length of a retry's pause is not stored. It must not wait for a deadline that counts from a date in the future.
+  return state.tuples.rows.writtenAtMs(row) > nowMs ? Math.min(movedEndMs, dateMs) : dateMs;
 }
 
 function hasFirstDelay(

@@ -204,3 +204,30 @@ test('a redriven wait lasts until the deadline of its job if the clock is set ba
   claimAndWait();
   t.is(d.delayMsOf(id), 2 * hourMs);
 });
+
+const pauses = {
+  wait: (ms: number) =>
+    ({ kind: 'wait', name: 'pause', need: undefined, timeoutMs: ms, partitions: [] }) as const,
+  retry: (ms: number) => ({ kind: 'fail', reason: 'busy', retryMs: ms, isFinal: false }) as const,
+};
+
+for (const [name, pauseOf] of Object.entries(pauses)) {
+  /** How many hours a job with a deadline of 10 hours still pauses after the clock is set. */
+  const hoursLeft = (pauseHours: number, byHours: number): number => {
+    const d = new ClockDriver();
+    const id = d.put(['k', 1, 0]);
+    const claim = d.claim(op(away, 1), id, { canEnd: true, deadlineMs: 10 * hourMs });
+    const settlement = pauseOf(pauseHours * hourMs);
+    d.do({ kind: 'settle', operation: undefined, space: home, claims: [{ ...claim, settlement }] });
+    d.setClock(byHours * hourMs);
+    return d.delayMsOf(id) / hourMs;
+  };
+
+  test(`a ${name} ends at the deadline of its job if the clock is set forward [4.33, 5.24]`, (t) => {
+    t.is(hoursLeft(9, 4), 6);
+  });
+
+  test(`a ${name} does not last until a deadline that a wrong clock has dated [4.33, 5.24]`, (t) => {
+    t.true(hoursLeft(11, -10_000) <= 11);
+  });
+}
