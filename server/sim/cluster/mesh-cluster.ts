@@ -402,7 +402,7 @@ export class MeshCluster extends Cluster {
       linked: () => mesh.linked(),
       leaders: () => mesh.directory.leaders(),
       hasLastingRoom: (node) => mesh.directory.hasLastingRoom(node),
-      askRoom: (answer) => mesh.askRoom(answer),
+      askRoom: (waitMs, answer) => mesh.askRoom(waitMs, answer),
       onNoRoom: (message) => record.note(message),
       // Nodes learn this from each other's alarms.
       slowDisks: () => {

@@ -365,7 +365,7 @@ export class Membership {
       leaders: () => this.peerTransport.directory.leaders(),
       hasLastingRoom: (node) =>
         this.peerTransport.directory.hasLastingRoom(node) && !cutOff().has(node),
-      askRoom: (answer) => this.peerTransport.askRoom(answer),
+      askRoom: (waitMs, answer) => this.peerTransport.askRoom(waitMs, answer),
       onNoRoom: (message) => monitor.blocked('NO_ROOM', message),
       slowDisks: () => monitor.nodesWith('SLOW_FSYNC'),
       watch: this.#manageLayout(host),

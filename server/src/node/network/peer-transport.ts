@@ -60,8 +60,6 @@ import { framedChunks, readChunks } from './snapshot-stream.ts';
  * results, but before any answer is rejected.
  */
 const laneReadyShare = 1 / 8;
-/** How long nodes have to report their room, in ms. No move is based on older figures. */
-const roomWaitMs = 3_000;
 
 /** Functions of the node's host that the peer transport uses. */
 export type PeerTransportHost = AnsweringHost &
@@ -166,7 +164,7 @@ export class PeerTransport implements Peers {
       health,
       load,
       reachable: () => this.reachable(),
-      askRoom: (answer) => this.askRoom(answer),
+      askRoom: (waitMs, answer) => this.askRoom(waitMs, answer),
     });
     const say = (to: NodeId, item: CoordinationItem): void => this.#say(to, item);
     const rpc = new PeerRpc({ self, clock, answers, isLinked, say });
@@ -266,8 +264,8 @@ export class PeerTransport implements Peers {
     rpc.invoke(node, { kind: 'read-status', ...details }, heard, timeoutMs);
   }
 
-  /** Asks all reachable nodes for their room. Answers once. */
-  askRoom(answer: (reports: RoomReports) => void): void {
+  /** Asks all reachable nodes for their room. Answers once, within `waitMs`. */
+  askRoom(waitMs: number, answer: (reports: RoomReports) => void): void {
     const nodes = this.reachable();
     const reports = new Map<NodeId, NodeStatus | undefined>();
     for (const node of nodes) {
@@ -275,7 +273,7 @@ export class PeerTransport implements Peers {
         reports.set(node, status);
         if (reports.size === nodes.size) answer(reports);
       };
-      this.statusOf(node, heard, noDetails, roomWaitMs);
+      this.statusOf(node, heard, noDetails, waitMs);
     }
   }
 

@@ -17,6 +17,11 @@ import type { LoadWatch } from './load-watch.ts';
 /** How often the map leader re-plans replica placement, in ms. */
 const allocatorPollMs = 200;
 /**
+ * How long nodes have to report their room before a move, in ms. An overloaded node needs several seconds, and no
+ * replica moves to it without its report.
+ */
+const roomWaitMs = 10_000;
+/**
  * If another node has taken over the address of a missing one, the missing node is marked as gone
  * after this time, in ms. The pause is needed because two nodes with the same address, by mistake,
  * are reachable alternately.
@@ -155,7 +160,7 @@ export class Allocator {
 
   #askRoom(): void {
     this.#isPlacing = true;
-    this.#options.askRoom((reports) => {
+    this.#options.askRoom(roomWaitMs, (reports) => {
       this.#isPlacing = false;
       this.#poll(reports);
     });

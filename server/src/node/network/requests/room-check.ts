@@ -9,8 +9,11 @@ import type { MapOutcome, MapProblem } from '../../../schema/gen/coordination.ts
 import type { MapCommand } from '../../../schema/gen/map.ts';
 import type { MapPort } from '../../replicas/raft-groups/map-port.ts';
 
-/** Asks all reachable nodes for their room. Answers once. */
-export type AskRoom = (answer: (reports: RoomReports) => void) => void;
+/** How long nodes have to report their room, in ms. The operator's call must still have time to commit. */
+const roomWaitMs = 3_000;
+
+/** Asks all reachable nodes for their room. Answers once, within `waitMs`. */
+export type AskRoom = (waitMs: number, answer: (reports: RoomReports) => void) => void;
 
 /** Returns `map.change` with the check. It runs on the leader of the map, which sees all commands. */
 export function withRoomCheck(
@@ -28,7 +31,7 @@ export function withRoomCheck(
   return (command, answer) => {
     if (!needsRoom(command)) map.change(command, answer);
     else
-      askRoom((reports) => {
+      askRoom(roomWaitMs, (reports) => {
         previous = previous.then(() => decide(command, reports)).then(answer);
       });
   };

@@ -39,7 +39,7 @@ class Bench {
       epoch: () => this.epoch as Term | undefined,
       linked: () => this.planned.alive,
       hasLastingRoom: (node) => node !== this.full,
-      askRoom: (answer) => {
+      askRoom: (_, answer) => {
         const sizes = this.planned.map
           .placements()
           .map(({ group }) => ({ partition: group as PartitionId, memoryBytes: 0, diskBytes: 0 }));

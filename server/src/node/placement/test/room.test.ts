@@ -18,6 +18,8 @@ class Bench {
   fitting: number[];
   resource: 'memory' | 'disk' = 'memory';
   silent: number | undefined;
+  /** How long all nodes need to report their room. */
+  answerMs = 0;
   alarm = '';
   readonly #clock = new HandClock();
   readonly #watch = { loads: new Map(), version: 0 };
@@ -28,8 +30,10 @@ class Bench {
     this.planned = new PlannedCluster(['', '', ''], 6, replicaCount);
     const { map: cluster, alive } = this.planned;
     const self = 1 as NodeId;
-    const askRoom: AskRoom = (answer) =>
-      answer(new Map([...alive].map((node) => [node, this.#report(node)])));
+    const askRoom: AskRoom = (waitMs, answer) => {
+      const isLate = this.answerMs > waitMs;
+      answer(new Map([...alive].map((node) => [node, isLate ? undefined : this.#report(node)])));
+    };
     const common = { cluster, epoch: () => 1 as Term };
     this.#change = withRoomCheck(
       {
@@ -179,4 +183,11 @@ test('the processes of a server share its room [6.22]', (t) => {
   bench.planned.join('', 'small');
   const [one = 0, other = 0] = bench.settle().slice(3);
   t.is(one + other, 3);
+});
+
+test('a drain continues although its load makes the other nodes slow [6.22]', async (t) => {
+  const bench = new Bench([6, 6, 6]);
+  t.is(await bench.ask(setNode(3)), 'ok');
+  bench.answerMs = 8_000;
+  t.deepEqual(bench.settle(), [3, 3, 0]);
 });
