@@ -59,6 +59,6 @@ function roomProblem(
   if (after.kind === 'full')
     return { reason: 'NO_ROOM', field: '', message: `${after.message}; first ${shortfallFix}` };
   // The caller's node retries this reason, and figures are usually missing only for a moment.
-  const message = `${after.message}; start or replace the nodes that are down, and try again`;
+  const message = `${after.message}; some nodes are down or overloaded: start, replace or relieve them, and try again`;
   return { reason: 'NO_LEADER', field: '', message };
 }
