@@ -28,10 +28,10 @@ function replicasAgree(history: readonly Choice[]): void {
   const model = new StateModel(testPartition, testLimits);
   const live = new PartitionState({ partition: testPartition, limits });
   let loaded = new PartitionState({ partition: testPartition, limits });
-  const apply = (command: Command, timestampMs: number): void => {
+  const apply = (command: Command, timestampMs: number, modelMs = model.timestampMs): void => {
     const index = (live.appliedIndex + 1) as LogIndex;
     const entry = { level: levels.levelMax, timestampMs: timestampMs as TimestampMs, command };
-    model.apply(index, { ...entry, timestampMs: model.timestampMs });
+    model.apply(index, { ...entry, timestampMs: modelMs });
     strictEqual(loaded.apply(index, entry).kind, live.apply(index, entry).kind);
     strictEqual(stateHashOf(loaded), stateHashOf(live));
   };
@@ -39,8 +39,7 @@ function replicasAgree(history: readonly Choice[]): void {
   const startMs = Date.UTC(2000, 0);
   for (const choice of history) {
     const { timestampMs, command } = entryOf(model, choice);
-    model.timestampMs = timestampMs;
-    apply(command, (live.timestampMs || startMs) + choice.stepMs);
+    apply(command, (live.timestampMs || startMs) + choice.stepMs, timestampMs);
     if (live.appliedIndex === testSpaces.length)
       for (const space of testSpaces) apply({ kind: 'keep-done', space, ...keep }, 0);
     if (live.appliedIndex < testSpaces.length) continue;
