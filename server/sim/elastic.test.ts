@@ -62,7 +62,7 @@ class Life {
     });
     this.#watch = new LoadWatch({
       ...common,
-      leadsMap: () => true,
+      isOn: () => true,
       reachable: () => alive,
       statusOf: (node, answer) => answer(this.#status(node)),
       onRound: () => void planner.poll(this.#watch),

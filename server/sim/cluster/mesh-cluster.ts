@@ -387,7 +387,7 @@ export class MeshCluster extends Cluster {
     const watch = new LoadWatch({
       clock,
       cluster: host.map.cluster,
-      leadsMap: () => host.map.epoch() !== undefined,
+      isOn: () => host.map.epoch() !== undefined,
       reachable: () => mesh.reachable(),
       statusOf: (asked, answer) => mesh.statusOf(asked, answer),
       onRound: () => undefined,

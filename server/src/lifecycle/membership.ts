@@ -81,6 +81,8 @@ interface MembershipOptions {
    * When a node has been unreachable for this long, its replicas are moved to other nodes, in ms.
    */
   readonly replaceAfterMs: number;
+  /** See ClusterOptions. */
+  readonly followsLoad: boolean;
   /**
    * Called when the cluster has removed this node, when its data is an older copy, or when another
    * process runs as the same node. This process must then exit.
@@ -409,7 +411,7 @@ export class Membership {
     });
     const watch: LoadWatch = new LoadWatch({
       ...common,
-      leadsMap: () => host.map.epoch() !== undefined,
+      isOn: () => this.#options.followsLoad && host.map.epoch() !== undefined,
       reachable: () => peerTransport.reachable(),
       statusOf: (node, answer) => peerTransport.statusOf(node, answer),
       onRound: () => void planner.poll(watch),

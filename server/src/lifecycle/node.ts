@@ -134,6 +134,11 @@ export interface ClusterOptions extends Omit<PeerPort, 'credentials' | 'heartbea
    */
   readonly heartbeatMs?: number;
   /**
+   * Whether the cluster splits, merges and balances partitions by itself while this node leads its map. A test that must
+   * know the time of each change turns it off. Default: true.
+   */
+  readonly followsLoad?: boolean;
+  /**
    * Called when the cluster has removed this node, or when another process runs as the same node.
    * This process must then exit. Default: log the message and exit with `exitCodes.permanent`.
    */
@@ -624,7 +629,8 @@ async function membershipOf(
   const { logger } = environment;
   const onExpelled = options?.onExpelled ?? ((message) => endExpelled(logger, message));
   const { name, zone, machine, siblings, replaceAfterMs = replaceAfterMsDefault } = options ?? {};
-  const common = { name, zone, machine, siblings, replaceAfterMs, onExpelled };
+  const followsLoad = options?.followsLoad ?? true;
+  const common = { name, zone, machine, siblings, replaceAfterMs, followsLoad, onExpelled };
   if (options === undefined || self === undefined)
     return new Membership({ ...common, start: aloneStart, peers: undefined }, environment);
   const { way, listen, advertise, heartbeatMs = raftTickMs } = options;

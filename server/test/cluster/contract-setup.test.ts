@@ -8,7 +8,7 @@ import {
 } from '../../src/lifecycle/test-node.ts';
 import { PeerLinks } from '../../src/node/network/connections/peer-links.ts';
 import { splitTag } from '../contract/house.ts';
-import { failing } from '../contract/setups.ts';
+import { type ContractServer, failing } from '../contract/setups.ts';
 import { startThreeNodes } from '../contract/three-nodes.ts';
 
 function start(
@@ -60,3 +60,21 @@ test.serial('a stream of events survives a jump of the clock', async (t) => {
   await space.write(['job']);
   t.like(await events.next(), { value: { kind: 'written' } });
 });
+
+for (const followsLoad of [true, false])
+  test.serial(
+    `with followsLoad: ${followsLoad}, the splits of a dropped space ${followsLoad ? 'are undone' : 'stay'}`,
+    async (t) => {
+      let map: ContractServer['map'] | undefined;
+      await using node = await startTestNode({ partitions: 2, spreadsKeys: false }, async (all) => {
+        const server = await startThreeNodes(failing(t), all, all.clock, { followsLoad });
+        map = server.map;
+        return server;
+      });
+      const client = await node.connect();
+      await splitTag(client, 'default', 'job');
+      await client.admin.dropSpace('default');
+      await node.advance(20_000);
+      t.is(map?.lineage.splits.length, followsLoad ? 0 : 3);
+    },
+  );

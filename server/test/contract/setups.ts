@@ -34,7 +34,11 @@ export async function startServer(
   { needsOneNode = false, needsOneLayout = false, onFailure = failing(t) }: ServerOptions = {},
 ): Promise<ContractServer> {
   const isCluster = !needsOneNode && (setup === 'three-nodes' || setup === 'churning');
-  const server = await (isCluster ? startThreeNodes(onFailure, options, hand) : startNode(options));
+  // `withoutChurn` could not delay the merges and hand-overs that a cluster begins by itself.
+  const followsLoad = setup !== 'churning';
+  const server = await (isCluster
+    ? startThreeNodes(onFailure, options, hand, { followsLoad })
+    : startNode(options));
   if (setup !== 'churning' || needsOneLayout) return server;
   if (hand !== undefined) t.teardown(moveIfStuck(hand));
   return { ...server, ...churned(server) };

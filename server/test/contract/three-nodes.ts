@@ -13,7 +13,12 @@ import type { Cancel, Clock, Disk } from '../../src/base/environment.ts';
 import type { NodeId } from '../../src/base/ids.ts';
 import { tickMs } from '../../src/base/limits.ts';
 import { mapGroup } from '../../src/core/cluster/placement-table.ts';
-import { type NodeOptions, type RunningNode, startNode } from '../../src/lifecycle/node.ts';
+import {
+  type ClusterOptions,
+  type NodeOptions,
+  type RunningNode,
+  startNode,
+} from '../../src/lifecycle/node.ts';
 import type { HandClock } from '../../src/lifecycle/test-node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
@@ -44,6 +49,7 @@ export async function startThreeNodes(
   onFailure: (message: string) => void,
   options: NodeOptions,
   hand?: HandClock,
+  { followsLoad = true }: Pick<ClusterOptions, 'followsLoad'> = {},
 ): Promise<ContractServer> {
   const disk = present(options.disk, 'a cluster needs a disk in memory');
   const isNew = !clusters.has(disk);
@@ -54,7 +60,7 @@ export async function startThreeNodes(
     startNode({
       ...options,
       ...(hand && { clock: nodeClock(hand) }),
-      ...placeOf(id, machines),
+      ...placeOf(id, machines, followsLoad),
       logger: referee.logger(id, options.logger),
     });
 
@@ -108,7 +114,7 @@ async function newMachines(first: Disk): Promise<Machines> {
 }
 
 /** The options that differ between the nodes. */
-function placeOf(id: NodeId, machines: Machines): NodeOptions {
+function placeOf(id: NodeId, machines: Machines, followsLoad: boolean): NodeOptions {
   const machineOf = (node: NodeId) => present(machines[node - 1], 'each node has a machine');
   const { disk, address } = machineOf(id);
   const initialMembers = new Map(storingIds.map((node) => [node, machineOf(node).address]));
@@ -119,7 +125,8 @@ function placeOf(id: NodeId, machines: Machines): NodeOptions {
       cluster: { ...port, way: { kind: 'join', seeds: [...initialMembers.values()] } },
     };
   const way = { kind: 'initialMembers', node: id, initialMembers, replicaCount: 2 } as const;
-  return { disk, listen: '127.0.0.1:0', advertise: unreachable, cluster: { ...port, way } };
+  const cluster = { ...port, way, followsLoad };
+  return { disk, listen: '127.0.0.1:0', advertise: unreachable, cluster };
 }
 
 async function drain(entry: RunningNode, { access }: NodeOptions): Promise<void> {

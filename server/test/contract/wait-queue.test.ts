@@ -399,10 +399,7 @@ const situations: readonly Situation[] = [
     async run(t, market) {
       await market.joinAll(['a1', 'a2', 'a3'], { key: 'a' });
       await market.joinAll(['b1', 'b2'], { key: 'b' });
-      const turns = ['a1', 'b1', 'a2', 'b2', 'a3'];
-      const served = await market.deliverInTurns(...turns);
-      if (served !== undefined) t.deepEqual(served, turns);
-      t.is(await market.left(), 0);
+      await servesInOrder(t, market, 'a1', 'b1', 'a2', 'b2', 'a3');
     },
   },
   {
@@ -413,9 +410,8 @@ const situations: readonly Situation[] = [
     async run(t, market) {
       await market.joinAll(['a1', 'a2', 'a3'], { key: 'a' });
       await market.joinAll(['b1', 'b2', 'b3', 'b4', 'b5'], { key: 'b' });
-      const served = await market.deliverInTurns(...numbers(6).map(() => 'a1'));
-      if (served !== undefined)
-        t.deepEqual(served.toSorted(), ['a1', 'a2', 'b1', 'b2', 'b3', 'b4']);
+      const served = await market.deliverFor(...numbers(6).map(() => 'a1'));
+      t.deepEqual(served.toSorted(), ['a1', 'a2', 'b1', 'b2', 'b3', 'b4']);
       t.is(await market.left(), 0);
     },
   },

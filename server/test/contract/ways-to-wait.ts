@@ -292,21 +292,6 @@ export class Market {
     return call;
   }
 
-  /**
-   * Like `deliverFor`, but undefined if a partition of a churning cluster gets a new leader meanwhile, because the planner
-   * merges it. The keys of a fair definition then begin their turns anew (semantics 16.5).
-   */
-  async deliverInTurns(...names: readonly string[]): Promise<string[] | undefined> {
-    const terms = async (): Promise<string> =>
-      (await this.house.partitions()).map(({ term }) => term).join();
-    await this.reshape();
-    await this.settle();
-    const before = await terms();
-    const served = await this.#deliver(names);
-    const isChurning = this.house.server.tryChange !== undefined;
-    return isChurning && before !== (await terms()) ? undefined : served;
-  }
-
   /** On a churning cluster, splits or merges a partition. */
   async reshape(): Promise<void> {
     const { server, changes, isChanging } = this.house;
@@ -460,10 +445,6 @@ export class Market {
   /** Makes one delivery for each of these waiters, after a split or a merge. Resolves with those that got them. */
   async deliverFor(...names: readonly string[]): Promise<string[]> {
     await this.reshape();
-    return this.#deliver(names);
-  }
-
-  async #deliver(names: readonly string[]): Promise<string[]> {
     const before = this.served.length;
     for (const [at, name] of names.entries()) {
       await this.settle();

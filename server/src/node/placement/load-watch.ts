@@ -19,7 +19,8 @@ const roundsMin = 3;
 interface LoadWatchOptions {
   readonly clock: Clock;
   readonly cluster: ClusterMap;
-  readonly leadsMap: () => boolean;
+  /** Whether this node must measure. While it does not, the loads are unknown. */
+  readonly isOn: () => boolean;
   /** This node and the linked ones. */
   readonly reachable: () => ReadonlySet<NodeId>;
   readonly statusOf: (node: NodeId, answer: (status: NodeStatus | undefined) => void) => void;
@@ -106,8 +107,8 @@ export class LoadWatch {
   }
 
   #poll(): void {
-    const { leadsMap, reachable, statusOf, onRound } = this.#options;
-    const asked = leadsMap() ? reachable() : new Set<NodeId>();
+    const { isOn, reachable, statusOf, onRound } = this.#options;
+    const asked = isOn() ? reachable() : new Set<NodeId>();
     for (const node of this.#nodes.keys()) if (!asked.has(node)) this.#nodes.delete(node);
     this.#rounds = asked.size === 0 ? 0 : this.#rounds + 1;
     if (asked.size === 0) this.#partitions.clear();
