@@ -31,8 +31,10 @@ function run(name) {
   for (const step of steps) {
     print(`$ ${step}`);
     const begunMs = performance.now();
-    if (!succeeds(step, 'inherit')) failed.push(step);
-    print(`The step took ${Math.round((performance.now() - begunMs) / 1_000)} s.\n`);
+    const hasPassed = succeeds(step, 'inherit');
+    if (!hasPassed) failed.push(step);
+    const seconds = Math.round((performance.now() - begunMs) / 1_000);
+    print(`The step ${hasPassed ? 'took' : 'failed after'} ${seconds} s.\n`);
   }
   for (const step of failed) print(`Failed step: ${step}`);
   return failed.length === 0 ? 0 : 1;
