@@ -36,10 +36,11 @@ export async function startWith(options: ServeOptions, parts: NodeParts): Promis
   // Otherwise, grpc-js prints headers that it cannot read, also those with a token. Any program that
   // reaches the port could fill the log.
   process.env['GRPC_VERBOSITY'] ??= 'NONE';
+  // This comes first, because V8 rejects its caches of compiled code once a flag of the heap has changed.
+  const [{ startNode }, { openBackup }] = await loadNode();
   let node: RunningNode | undefined;
   const { memoryBytes = memoryBytesDefault() } = options;
   releaseFreedMemory(memoryBytes, () => node?.dataBytes ?? 0, parts.node.othersMemoryBytes);
-  const [{ startNode }, { openBackup }] = await loadNode();
   const { listen, restore, advertise, listenHttp, partitions, replicas } = options;
   const backup = restore === undefined ? undefined : await openBackup(resolve(restore));
   node = await startNode({

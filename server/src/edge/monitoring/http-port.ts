@@ -1,5 +1,5 @@
 /** The HTTP port for operators: health checks and metrics. */
-import { createServer, type Server } from 'node:http';
+import type { Server } from 'node:http';
 import { shortMessage } from '@tuplet/proto';
 import { prometheusContentType } from 'prom-client';
 import { addressOf } from '../../base/address.ts';
@@ -45,6 +45,8 @@ export class OperatorPort {
     // Connections are never kept: any of them can make room for a health check.
     const limits = { max: operatorConnectionsMax, newMs: operatorSilentMs };
     const limit = new ConnectionLimit({ clock, ...limits });
+    // An import would also load the module's WebSocket client, which takes longer than all the rest.
+    const { createServer } = process.getBuiltinModule('node:http');
     const server = createServer((request, response) => {
       const { method = '', url = '/', socket } = request;
       limit.extend(`${socket.remoteAddress}:${socket.remotePort}`, operatorSilentMs);
