@@ -71,18 +71,16 @@ export class PairCoverage {
     }
   }
 
-  /** All pairs, each with its number of jobs. The rarest comes first. */
-  pairs(): { readonly pair: string; readonly jobs: number }[] {
+  /** The pairs that have never met in one job. */
+  missing(): string[] {
     const names = Object.keys(features);
     const all = [...this.#jobs.values()];
     const pairs = names.flatMap((one, at) =>
-      names.slice(at + 1).map((other) => ({
-        pair: `${one} + ${other}`,
-        jobs: all.filter((met) => met.has(one) && met.has(other)).length,
-      })),
+      names
+        .slice(at + 1)
+        .filter((other) => !all.some((met) => met.has(one) && met.has(other)))
+        .map((other) => `${one} + ${other}`),
     );
-    return pairs
-      .filter(({ pair }) => !impossible.has(pair))
-      .sort((one, other) => one.jobs - other.jobs);
+    return pairs.filter((pair) => !impossible.has(pair));
   }
 }
