@@ -184,7 +184,7 @@ export const suites = {
       `${churnedPages} server/dist/test/guides/code-blocks.test.js server/dist/test/recipes`,
       `TEST_SETUP=three-nodes ava '${churned}'`,
       ava('server/dist/test/layout'),
-      `TUPLET_PAIRS_PROGRAMS=500 ${ava('server/dist/test/pairs')}`,
+      'TUPLET_PAIRS_PROGRAMS=500 ava server/dist/test/pairs/pairs.test.js',
       'TEST_SETUP=one-partition ava server/dist/test/conformance/conformance.test.js',
       'TEST_SETUP=churning ava server/dist/test/conformance/conformance.test.js',
       'npm run -s packages && node client/packages/check.mjs --long',
