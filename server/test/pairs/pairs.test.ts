@@ -6,7 +6,7 @@ import test from 'ava';
 import * as fc from 'fast-check';
 import { PairCoverage } from './coverage.ts';
 import { run } from './driver.ts';
-import { programs } from './programs.ts';
+import { type Program, programs, rarestPair } from './programs.ts';
 
 const seed = Number(process.env['TUPLET_PAIRS_SEED'] ?? 4);
 const programsMin = Number(process.env['TUPLET_PAIRS_PROGRAMS'] ?? 0);
@@ -32,7 +32,8 @@ test.serial('random programs behave like the model, and cover each pair of featu
     passed += 1;
     isEnough = passed >= programsMin && coverage.missing().length === 0;
   });
-  const options = { seed, numRuns, plugins: [fc.unbiased()] };
+  const examples: [Program][] = [[rarestPair]];
+  const options = { seed, numRuns, examples, plugins: [fc.unbiased()] };
   await t.notThrowsAsync(fc.assert(property, options), `TUPLET_PAIRS_SEED=${seed}`);
   t.log(`${passed} programs have passed`);
   t.deepEqual(coverage.missing(), []);

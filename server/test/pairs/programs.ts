@@ -180,3 +180,33 @@ export const programs: fc.Arbitrary<Program> = record({
   }),
   operations: fc.array(operation, { maxLength: 120, size: 'max' }),
 });
+
+/** A failed condition and a backup meet in one job. Random programs need twice as long for this pair as for all others. */
+export const rarestPair: Program = {
+  settings: {
+    isOrdered: false,
+    fairness: 'none',
+    hasPriority: false,
+    concurrency: [],
+    isUnique: false,
+    rate: [],
+    isTogether: false,
+  },
+  operations: [
+    {
+      kind: 'write',
+      version: {
+        tenant: 'ann',
+        page: 1,
+        isUrgent: false,
+        priority: 0,
+        isLarge: true,
+        isDelayed: false,
+        hasLease: false,
+        debounces: 'no',
+      },
+    },
+    { kind: 'overdraw', at: 0 },
+    { kind: 'backUp', at: 0 },
+  ],
+};
