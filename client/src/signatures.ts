@@ -17,12 +17,14 @@ export type {
   RedriveOptions,
   RetryOptions,
   SelectOptions,
+  StepChanges,
+  UpdateOptions,
   WaitOptions,
   WriteManyOptions,
 } from './base/options.ts';
 export type { SleepOptions, Waited, WaitForOptions } from './claims/claim.ts';
 export type { FailureOptions } from './claims/failure.ts';
-export type { BegunStep } from './claims/steps.ts';
+export type { BegunStep } from './claims/stored-steps.ts';
 export type { EventPlace, SyncEvent, SyncKind } from './events/event.ts';
 export type { ReaderDescription, ReaderOptions, SpaceReaders } from './events/named-readers.ts';
 export type { ViewOptions } from './events/view.ts';

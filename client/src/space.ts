@@ -31,6 +31,8 @@ import {
   type TakeOptions,
   takeChecks,
   timeoutOf,
+  type UpdateOptions,
+  updateChecks,
   type WriteManyOptions,
   type WriteOptions,
   waitChecks,
@@ -594,23 +596,25 @@ export class Space {
   }
 
   /**
-   * Atomically sets fields of one matching tuple, and resolves with false if nothing matches. The tuple keeps its other
-   * fields and its lease, and a job its state, delay, failures and steps. The template is a condition, as for `increment`.
+   * Atomically sets fields of the one matching tuple, and resolves with false if nothing matches. The tuple keeps its other
+   * fields, and a job its state, delay and failures. The template is a condition, as for `increment`.
    *
    * ```ts
    * await space.update(Order.where({ id, state: 'open' }), { note: 'confirmed by phone' });
    * await space.update(['seat', 7, 'free'], { 2: 'sold' }); // by position
    * ```
    *
-   * Rejects with ROUTE_CHANGES if the key would change, and with TUPLE_BUSY if all matches stay claimed for 5 s.
+   * Rejects with UPDATE_AMBIGUOUS if several tuples match, or if a record has a lease and the options say nothing about
+   * it. Rejects with JOB_HAS_STEPS if a step has run with the old fields, with ROUTE_CHANGES if the key would change, and
+   * with TUPLE_BUSY if the match stays claimed for 5 s.
    */
   update<const From extends Template>(
     template: From,
     values: NewValues<From>,
-    options?: CallOptions,
+    options?: UpdateOptions,
   ): Promise<boolean> {
-    return this.#calls.run(methods.update, options, callChecks, () => {
-      const transaction = { changes: [toUpdate(template, values)] };
+    return this.#calls.run(methods.update, options, updateChecks, () => {
+      const transaction = { changes: [toUpdate(template, values, options)] };
       return this.#calls
         .send('commit', { transaction }, options, () => true)
         .catch((error) => (error.reason === 'CONDITION_FAILED' ? false : Promise.reject(error)));
@@ -785,8 +789,8 @@ export class Space {
    * is removed. To remove tuples at once, use `delete`.
    *
    * With a template, the call also reaches the matches that running jobs write meanwhile, and the default of `timeoutMs`
-   * is 5 minutes. It is not atomic: if it fails, repeat it, and after a failover its number can be too low. To decide
-   * by that number, use `Transaction.cancel`.
+   * is 5 minutes. It is not atomic: if it fails, repeat it. To change something else in the same commit, use
+   * `Transaction.cancel`.
    */
   cancel(target: Template | TupleReference, options?: CancelOptions): Promise<number> {
     return this.#calls.run(methods.cancel, options, cancelChecks, () =>

@@ -79,7 +79,7 @@ export { DecodeError, EncodeError, isProblem, type Problem, ProblemError } from 
 export { type Right, rightNames, rights } from './rights.ts';
 export { looksSecret } from './secret.ts';
 export { areTagsAlike, mostSimilar } from './similar.ts';
-export { blockCount, blockSlots, initialPartitionOf, Routing } from './slots.ts';
+export { blockCount, blockSlots, initialPartitionOf, Routing, tagsOf } from './slots.ts';
 export {
   contentStart,
   ELEMENT_TAG,

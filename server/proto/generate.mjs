@@ -487,7 +487,10 @@ ${this.readBody(message, all, has)}}\n`;
       choice === undefined
         ? unknown
         : `${choice.name} = read${choice.type}Field(reader, once(${choice.name}, tag, ${choice.label}));`;
-    if (hasNext(message)) cases.push(`case ${nextField << 3}:\n reader.uint64();\n break;\n`);
+    // Reserved fields are numbers that older data can contain.
+    const skipped = (message.reserved ?? []).map(([number]) => number);
+    for (const number of hasNext(message) ? [...skipped, nextField] : skipped)
+      cases.push(`case ${number << 3}:\n reader.uint64();\n break;\n`);
     const check = option(message, 'check');
     const build = choice?.isFlat
       ? this.extended(choice, members)

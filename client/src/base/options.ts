@@ -159,6 +159,22 @@ export const putTimeChecks: Checks<Omit<PutOptions, keyof CallOptions>> = {
 };
 export const putChecks: Checks<PutOptions> = { ...callChecks, ...putTimeChecks };
 
+/** Options of `update`. */
+export interface UpdateOptions extends CallOptions {
+  /** The tuple expires after this many ms, or never with `Infinity`. A record with a lease needs this or `keepLease`. */
+  readonly leaseMs?: number;
+  /** The tuple expires when it would have without the update. */
+  readonly keepLease?: boolean;
+  /** The steps of the job do not depend on these fields, so it can continue with the new values. */
+  readonly keepSteps?: boolean;
+}
+export const updateOwnChecks: Checks<Omit<UpdateOptions, keyof CallOptions>> = {
+  leaseMs: putTimeChecks.leaseMs,
+  keepLease: checkFlag,
+  keepSteps: checkFlag,
+};
+export const updateChecks: Checks<UpdateOptions> = { ...callChecks, ...updateOwnChecks };
+
 /**
  * Options of calls that write several tuples: one value for all of them, or a list with one value
  * for each tuple, in order.
@@ -196,6 +212,8 @@ export interface ClaimOptions extends TakeOptions {
    * if that is 0 or 1.
    */
   readonly maxCrashes?: number | undefined;
+  /** How the steps of the handler differ from those that jobs in the space have stored. */
+  readonly stepChanges?: StepChanges | undefined;
 }
 export const claimChecks: Checks<ClaimOptions> = {
   ...takeChecks,
@@ -203,7 +221,35 @@ export const claimChecks: Checks<ClaimOptions> = {
   stallTimeoutMs: checkedMs,
   maxErrors: checkFailures,
   maxCrashes: checkFailures,
+  stepChanges: checkStepChanges,
 };
+
+/**
+ * How a handler has changed. Without this, a job with a step that the handler no longer runs fails with STEP_CHANGED at
+ * its next new step. In the lists, a name that ends in `*` stands for all names that begin like it.
+ */
+export interface StepChanges {
+  /** The new name of each old one. Jobs keep the result and the idempotency key of the old step. */
+  readonly renamed?: Readonly<Record<string, string>>;
+  /** Steps that must also run in jobs that have finished later ones. */
+  readonly added?: readonly string[];
+  /** Steps that the handler no longer runs. */
+  readonly removed?: readonly string[];
+}
+
+function checkStepChanges(_: string, changes: StepChanges): void {
+  const checkNames = (name: string, names: readonly string[]): void => {
+    if (!Array.isArray(names)) rejectOption(name, names, 'a list of names');
+    for (const each of names) checkText(name, each);
+  };
+  const renamed = (name: string, names: Readonly<Record<string, string>>): void => {
+    const isValid = (each: unknown): boolean =>
+      typeof each === 'string' && !Object.hasOwn(names, each);
+    if (typeof names !== 'object' || Array.isArray(names) || !Object.values(names).every(isValid))
+      rejectOption(name, names, 'an object with the final name for each old one');
+  };
+  checkOptions(changes, { renamed, added: checkNames, removed: checkNames }, 'stepChanges');
+}
 
 /** Options of `release`, `redrive` and `fail`. */
 export interface RetryOptions extends CallOptions {

@@ -23,7 +23,12 @@ export interface HandlerScope {
   readonly jobs: readonly { readonly claim: { readonly id: number } }[];
   /** Returns the error for a call. Set only between the start of a wait and the end of the handler. */
   fence?: (() => TupletError) | undefined;
+  /** The tags that it has changed outside steps, if any. See `checkBorrowed`. */
+  borrowed?: Set<string> | undefined;
 }
+
+/** Set inside the function of a step, or of a claim's transaction. */
+export const stepScope: AsyncLocalStorage<object> = new AsyncLocalStorage();
 
 /** The handler that the running code belongs to. */
 export const handlerScope: AsyncLocalStorage<HandlerScope> = new AsyncLocalStorage();
@@ -40,8 +45,8 @@ export function checkScope(method: Method, { host, spaceName }: Target): void {
     // A repeated read of another space does no harm, and tests use a second client to provoke a conflict.
     warnOnce(message);
   }
-  const fence = handlerScope.getStore()?.fence;
-  if (fence !== undefined) throw fence();
+  const { fence, borrowed } = handlerScope.getStore() ?? {};
+  if (fence !== undefined && borrowed === undefined) throw fence();
 }
 
 /** Throws if a method of a claim is called inside a transaction. It would take effect even if that run is discarded. */

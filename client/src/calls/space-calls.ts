@@ -1,7 +1,7 @@
 /** Runs the public methods of a space, and sends their calls. */
 
 import { manyMax } from '@tuplet/proto';
-import type { CommitResponse, TransactionInit } from '@tuplet/proto/contract';
+import type { CallRequestInit, CommitResponse, TransactionInit } from '@tuplet/proto/contract';
 import { TupletError } from '../base/error.ts';
 import { callerOf, failed, type Method, rejected } from '../base/error-call-site.ts';
 import {
@@ -20,6 +20,7 @@ import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import type { UnconfirmedListener } from '../heartbeat/last-receipts.ts';
 import { converterOf, tupleOf } from '../tuples/answers.ts';
 import type { Converter } from '../tuples/template.ts';
+import { checkBorrowed } from './borrowed-tags.ts';
 import { Call, type ReadResponse } from './call.ts';
 import { checkScope } from './nested-call-checks.ts';
 import { Traces } from './opentelemetry.ts';
@@ -101,6 +102,7 @@ export class SpaceCalls {
     read: ReadResponse<Name, Result>,
     waitMs = 0,
   ): Promise<Result> {
+    checkBorrowed({ kind: name, value: request } as CallRequestInit);
     const timeoutMs = timeoutOf(options, waitMs);
     const call = new Call({ name, request, space: this.#address, waitMs, timeoutMs }, read);
     return this.#start(call, options?.signal);

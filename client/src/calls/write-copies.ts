@@ -95,8 +95,10 @@ function encodeCopy({ tuple, original }: Copy): Uint8Array {
 function storedOf(original: Original): StoredTupleInit {
   const { state = 'ready', deliveries, failures, writtenAt, leaseEnd, job, trace } = original;
   const { due, crashes, reasons, failedAt, begunSteps, wait, canEnd, restartsAt } = job ?? {};
-  const steps = job?.steps?.map(({ name, result, tuples, wait }) => ({
+  const steps = job?.steps?.map(({ name, result, tuples, wait, undoes, inner }) => ({
     name,
+    undoes,
+    inner,
     waitFor: wait,
     result: result === undefined ? null : encodeValue(toStored(result)),
     tuples: tuples?.map(tupleBytes),

@@ -21,10 +21,11 @@ import {
   type RetryOptions,
   rejectOption,
   retryChecks,
+  type StepChanges,
   type WriteManyOptions,
   writeManyChecks,
 } from '../base/options.ts';
-import { checkOutsideTransaction } from '../calls/nested-call-checks.ts';
+import { checkOutsideTransaction, stepScope } from '../calls/nested-call-checks.ts';
 import { checkTuples, prepare, toDuration, tupleBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { unwinding } from '../calls/unwinding.ts';
@@ -40,7 +41,8 @@ import type { Claim, SleepOptions, WaitForOptions } from './claim.ts';
 import { type ClaimLink, type ClaimWorker, isAboutLaterChange, leavesClaim } from './claim-link.ts';
 import { Failure, Postponement } from './failure.ts';
 import { resultsIn } from './returned-tuples.ts';
-import { type BegunStep, begunStepsOf, idempotencyKeyOf, Steps, stepKeyOf } from './steps.ts';
+import { Steps } from './steps.ts';
+import { type BegunStep, idempotencyKeyOf, StoredSteps, stepKeyOf } from './stored-steps.ts';
 import { Suspension, suspended } from './suspension.ts';
 
 /** Pause before the result of a step is sent again, in ms. */
@@ -56,6 +58,11 @@ const waitForChecks: Checks<WaitForOptions> = {
 };
 const sleepChecks: Checks<SleepOptions> = { until: toUntil };
 
+/** What a finished `sleep` resolves with. A handler that returns it expects to run again, and must not complete its job. */
+export const slept: unique symbol = Symbol('slept');
+
+const noWorker = 'it has no worker; use `space.worker`';
+const anotherStep = 'another step runs; await one after the other';
 const unawaitedMessage = 'the claim has ended before its step: await each step in the handler';
 
 type TransactionBody = (tx: TransactionRun) => unknown;
@@ -76,6 +83,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   postponement: Postponement | undefined;
   readonly #calls: SpaceCalls;
   readonly #link: ClaimLink;
+  readonly #stepChanges: StepChanges | undefined;
   #isSettled = false;
   /** The job's turn in a wait queue. The first commit uses it up. */
   #place: Uint8Array | undefined;
@@ -86,7 +94,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   /** Set once the job waits without its worker. */
   #suspension: Suspension | undefined;
 
-  constructor(tuple: unknown[], calls: SpaceCalls, link: ClaimLink) {
+  constructor(tuple: unknown[], calls: SpaceCalls, link: ClaimLink, stepChanges?: StepChanges) {
     const { id = 0, revision = 0, failures = 0, job } = metaOf(tuple) ?? {};
     this.tuple = tuple;
     this.id = id;
@@ -99,6 +107,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     this.#place = placeOf(tuple);
     this.#calls = calls;
     this.#link = link;
+    this.#stepChanges = stepChanges;
   }
 
   // State
@@ -176,7 +185,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   // Steps
 
   get steps(): ReadonlyMap<string, BegunStep> {
-    return begunStepsOf(metaOf(this.tuple));
+    return this.#ownSteps.stored.list();
   }
 
   async step(name: string, run: (key: string) => unknown, ...others: never[]): Promise<unknown> {
@@ -192,8 +201,9 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   }
 
   /** Like `step`, but also for a job of a batch. */
-  async runStep(name: string, run: (key: string) => unknown): Promise<unknown> {
+  async runStep(given: string, run: (key: string) => unknown): Promise<unknown> {
     const steps = this.#ownSteps;
+    const name = steps.stored.nameOf(given);
     try {
       this.#checkOpen();
       const stored = steps.begin(name);
@@ -204,8 +214,9 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     }
     this.#link.watch?.();
     const { traces } = this.#calls;
-    const call = (): unknown => run(stepKeyOf(metaOf(this.tuple), name));
+    const call = (): unknown => stepScope.run(this, run, stepKeyOf(metaOf(this.tuple), name));
     const body = async (): Promise<unknown> => {
+      await steps.stored.admit(name);
       // A step in doubt may have had its effect, so the job must not be dropped from now on.
       if (this.ending === undefined && this.#interruption === undefined)
         await this.#store({ kind: 'begin', value: name });
@@ -221,8 +232,9 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     return this.#mayWait(methods.transact, () => this.#transact(name, run, others));
   }
 
-  async #transact(name: string, run: unknown, others: readonly unknown[]): Promise<unknown> {
+  async #transact(given: string, run: unknown, others: readonly unknown[]): Promise<unknown> {
     const steps = this.#ownSteps;
+    const name = steps.stored.nameOf(given);
     this.#checkAlone();
     try {
       checkStep(run, others);
@@ -240,10 +252,12 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   }
 
   async #transactStep(name: string, run: TransactionBody): Promise<unknown> {
+    await this.#ownSteps.stored.admit(name);
+    const inner = this.#isInStep;
     const commit: Committer['commit'] = async (transaction, result, options) => {
       const value = {
         claim: toVersion(this),
-        step: { name, result: result as Uint8Array | undefined },
+        step: { name, result: result as Uint8Array | undefined, inner },
       };
       const changes = [
         { kind: { kind: 'saveStep', value } } as const,
@@ -261,7 +275,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     const wait = this.#waitWithoutWorker(methods.transact, 1);
     const committer = { commit, wait, firstChange: 1, place: this.#place };
     const body: TransactionBody = async (tx) => encodeResult(await run(tx));
-    const result = await transact(this.#calls, body, {}, committer);
+    const result = await stepScope.run(this, () => transact(this.#calls, body, {}, committer));
     this.#place = undefined;
     return decodeResult(result as Uint8Array | undefined);
   }
@@ -272,16 +286,20 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     if (worker === undefined) return undefined;
     return async (wait) => {
       this.#checkAlone();
-      if (!this.#ownSteps.canWait(ownSteps))
-        throw cannotWait('another step runs; await one after the other');
-      return await this.#leave(worker, method, () => wait);
+      if (!this.#ownSteps.canWait(ownSteps)) throw cannotWait(anotherStep);
+      return await this.#leave(worker, method, () => ({ kind: 'waitFor', value: wait }));
     };
   }
 
   get #ownSteps(): Steps {
-    const stored = metaOf(this.tuple)?.job?.steps ?? [];
-    this.#steps ??= new Steps(stored, (value) => this.#store({ kind: 'step', value }));
+    this.#steps ??= new Steps(new StoredSteps(metaOf(this.tuple), this.#stepChanges), (step) =>
+      this.#store({ kind: 'step', value: { ...step, inner: this.#isInStep } }),
+    );
     return this.#steps;
+  }
+
+  get #isInStep(): boolean {
+    return stepScope.getStore() === this;
   }
 
   /** A step's function can cover the whole batch, and a later batch must not get its result. */
@@ -308,9 +326,24 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     }
   }
 
-  sleep(name: string, time: number | SleepOptions): Promise<void> {
+  sleep(name: string, time: number | SleepOptions): Promise<unknown> {
     return this.#mayWait(methods.sleep, async () => {
       await this.#wait(methods.sleep, name, () => toSleep(time));
+      return slept;
+    });
+  }
+
+  snooze(ms: number): Promise<never> {
+    return this.#mayWait(methods.snooze, async () => {
+      const { worker } = this.#link;
+      this.#checkAlone();
+      if (worker === undefined || !this.#ownSteps.canWait(0))
+        return await rejected(cannotWait(worker ? anotherStep : noWorker), methods.snooze);
+      const action = (): SettleAction => ({
+        kind: 'release',
+        value: { retryIn: durationOfMs(requiredMs(ms, 0)) },
+      });
+      return await worker.track(this.#leave(worker, methods.snooze, action));
     });
   }
 
@@ -341,7 +374,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   /** Resolves only if an earlier attempt has finished the wait. */
   #wait(method: Method, name: string, encode: () => WaitInit): Promise<Step> {
     this.#checkAlone();
-    const step = this.#runWait(method, name, encode);
+    const step = this.#runWait(method, this.#ownSteps.stored.nameOf(name), encode);
     return this.#link.worker?.track(step) ?? step;
   }
 
@@ -349,25 +382,27 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     const { worker } = this.#link;
     try {
       this.#checkOpen();
-      const stored = await this.#ownSteps.beginWait(name, encode());
+      const wait = encode();
+      const stored = await this.#ownSteps.beginWait(name);
       if (stored !== undefined) {
-        await this.#ownSteps.check(stored, encode());
+        await this.#ownSteps.check(stored, wait);
         return stored;
       }
-      if (worker === undefined) throw cannotWait('it has no worker; use `space.worker`');
+      if (worker === undefined) throw cannotWait(noWorker);
     } catch (error) {
       return rejected(error, method);
     }
-    return await this.#leave(worker, method, () => ({ ...encode(), name }));
+    return await this.#leave(worker, method, () => ({
+      kind: 'waitFor',
+      value: { ...encode(), name },
+    }));
   }
 
-  /** Ends the claim with a wait. */
-  async #leave(worker: ClaimWorker, method: Method, encode: () => WaitInit): Promise<never> {
-    await this.#endWith(method, () => ({ kind: 'waitFor', value: encode() })).catch(
-      (error: TupletError) => {
-        if (error.reason !== 'JOB_CANCELLED' && error.reason !== 'OUTCOME_UNKNOWN') throw error;
-      },
-    );
+  /** Ends the claim, and this run of its handler. */
+  async #leave(worker: ClaimWorker, method: Method, action: () => SettleAction): Promise<never> {
+    await this.#endWith(method, action).catch((error: TupletError) => {
+      if (error.reason !== 'JOB_CANCELLED' && error.reason !== 'OUTCOME_UNKNOWN') throw error;
+    });
     this.completion = undefined;
     this.#suspension = new Suspension(method.name);
     worker.leave(this.#suspension);
@@ -417,7 +452,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
         const results = returned === tx.lastResult ? undefined : resultsIn(returned);
         return results === undefined ? returned : tx.writeMany(results);
       };
-      this.completion = transact(this.#calls, body, options, committer);
+      this.completion = stepScope.run(this, () => transact(this.#calls, body, options, committer));
       return await this.completion;
     } catch (error) {
       return await failedIn(methods.complete, error);

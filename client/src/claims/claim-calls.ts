@@ -47,7 +47,12 @@ export class ClaimCalls {
     };
     const read: ReadResponse<'take', ActiveClaim[]> = ({ found }, operation) => {
       const session = operation.session as Session;
-      const take = { session, sequence: operation.sequence, claimTimeoutMs };
+      const take = {
+        session,
+        sequence: operation.sequence,
+        claimTimeoutMs,
+        stepChanges: options?.stepChanges,
+      };
       const tuples = found.map((stored) => tupleOf(stored, converter));
       const claims = tuples.map((tuple) => new SessionLink(tuple, this, take).claim);
       if (claims.length > 0) this.calls.host.heartbeatThread.claimed(session.id, stallTimeoutMs);

@@ -9,7 +9,8 @@ import type { Ending } from '../tuples/answers.ts';
 import type { WritableTuple } from '../tuples/argument-types.ts';
 import type { MatchedTuple } from '../tuples/matched-types.ts';
 import type { Template } from '../tuples/template.ts';
-import type { BegunStep, Returned, StepResult } from './steps.ts';
+import type { Returned, StepResult } from './steps.ts';
+import type { BegunStep } from './stored-steps.ts';
 
 /** Options of `Claim.waitFor`. */
 export interface WaitForOptions {
@@ -120,6 +121,9 @@ export interface Claim<Tuple = unknown> {
    * succeeded, new steps reject with STEP_FAILED. To continue after a failure, for example to undo
    * earlier steps, catch the error inside the step and return a value such as `false`.
    *
+   * A new step rejects with STEP_CHANGED while the job has a step that this run has neither called nor looked up in
+   * `steps`: see `stepChanges` in the options of the worker.
+   *
    * Each step of a handler needs a unique name, and must finish before the handler returns. Otherwise the job
    * is dead. The steps of a tuple can store 256 KiB together, and `onDead` has additional room.
    */
@@ -155,12 +159,22 @@ export interface Claim<Tuple = unknown> {
    * ```
    *
    * The call rejects with JOB_SUSPENDED to end this run of the handler, so `finally` blocks run. A `catch` block must
-   * rethrow that error. Until the handler ends, all its calls of the claim and the space reject in the same way.
+   * rethrow that error. Until the handler ends, it can change only the tags that this run has changed outside steps.
    *
    * A cancel or the deadline ends the pause. Only the handler of a worker can call this, and not while a step
    * or another wait runs.
    */
   sleep(name: string, time: number | SleepOptions): Promise<void>;
+
+  /**
+   * Ends this run like `sleep`, but stores no step: after `ms` milliseconds, the handler runs again. That counts no
+   * failure, so a job can snooze any number of times.
+   *
+   * ```ts
+   * if (!(await isReady(report))) return claim.snooze(60_000);
+   * ```
+   */
+  snooze(ms: number): Promise<never>;
 
   /**
    * Like `sleep`, but waits until a matching tuple exists. Takes the tuple, stores it as the result of this

@@ -3,7 +3,7 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import { msOfDuration, type SecondsAndNanos, timerMsMax } from '@tuplet/proto';
 import type { SettlementInit, SettleResponse, TransactionInit } from '@tuplet/proto/contract';
 import type { TupletError } from '../base/error.ts';
-import type { CallOptions } from '../base/options.ts';
+import type { CallOptions, StepChanges } from '../base/options.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { claimLost, jobCancelled } from '../engine/client-errors.ts';
 import type { Session } from '../engine/session.ts';
@@ -21,6 +21,7 @@ interface Take {
   readonly session: Session;
   readonly sequence: number;
   readonly claimTimeoutMs: number | undefined;
+  readonly stepChanges: StepChanges | undefined;
 }
 
 /** What a link needs from `ClaimCalls`. */
@@ -44,7 +45,7 @@ export class SessionLink implements ClaimLink {
   #timer: NodeJS.Timeout | undefined;
 
   constructor(tuple: unknown[], space: ClaimSpace, take: Take) {
-    this.claim = new ActiveClaim(tuple, space.calls, this);
+    this.claim = new ActiveClaim(tuple, space.calls, this, take.stepChanges);
     this.hasTimeout = take.claimTimeoutMs !== undefined;
     this.#space = space;
     this.#take = take;

@@ -8,9 +8,10 @@ import { errorFor, messageOf, TupletError } from '../base/error.ts';
 import { type Method, rejected } from '../base/error-call-site.ts';
 import { rejectOption } from '../base/options.ts';
 import { cannotWait } from '../engine/client-errors.ts';
-import type { Step, TupleMeta } from '../tuples/answers.ts';
+import type { Step } from '../tuples/answers.ts';
 import { decodeResult, encodeResult } from '../tuples/step-results.ts';
 import type { Writable } from '../tuples/value.ts';
+import type { StoredSteps } from './stored-steps.ts';
 
 /** The server accepts names of steps with up to so many characters. */
 const stepNameMax = 200;
@@ -25,41 +26,6 @@ export type StepResult<Result> = Result extends void
     ? number
     : Result;
 
-/** A step of an earlier attempt: see `Claim.steps`. */
-export interface BegunStep {
-  /** False if the step has begun, but its result was never stored. It may have had its effect. */
-  readonly isDone: boolean;
-  /** What it returned, or the list of tuples that a wait has taken. Undefined if there is nothing. */
-  readonly result: unknown;
-  /** The key that its function got. */
-  readonly key: string;
-}
-
-/** See `Claim.idempotencyKey`. It is the same in a copy of the job. */
-export function idempotencyKeyOf(job: TupleMeta | undefined): string {
-  // The time changes when a job starts over, and ids are unique only within a cluster.
-  return `${job?.originalId ?? job?.id}-${job?.writtenAt?.toMilliseconds()}`;
-}
-
-/** The idempotency key of a step. */
-export function stepKeyOf(job: TupleMeta | undefined, name: string): string {
-  return `${idempotencyKeyOf(job)}-${encodeURIComponent(name)}`;
-}
-
-/** See `Claim.steps`. */
-export function begunStepsOf(job: TupleMeta | undefined): ReadonlyMap<string, BegunStep> {
-  const steps = new Map<string, BegunStep>();
-  for (const { name, result, tuples } of job?.job?.steps ?? [])
-    steps.set(name, {
-      isDone: true,
-      result: tuples ?? result,
-      key: stepKeyOf(job, name),
-    });
-  for (const name of job?.job?.begunSteps ?? [])
-    steps.set(name, { isDone: false, result: undefined, key: stepKeyOf(job, name) });
-  return steps;
-}
-
 /** Stores a step. Resolves when it is on disk. Rejects if the claim has ended. */
 type StoreStep = (step: StepInit) => Promise<void>;
 
@@ -69,16 +35,15 @@ export class Steps {
   #open = 0;
   /** Number of waits that have begun in this turn. */
   #waits = 0;
-  /** The finished steps of earlier attempts, by name. */
-  readonly #stored: ReadonlyMap<string, Step>;
+  readonly stored: StoredSteps;
   /** The steps that this claim has begun, except those that have failed. */
   readonly #begun = new Set<string>();
   /** The errors of steps that have failed, and have not succeeded since. */
   readonly #failed = new Map<string, unknown>();
   readonly #store: StoreStep;
 
-  constructor(stored: readonly Step[], store: StoreStep) {
-    this.#stored = new Map(stored.map((step) => [step.name, step]));
+  constructor(stored: StoredSteps, store: StoreStep) {
+    this.stored = stored;
     this.#store = store;
   }
 
@@ -87,10 +52,10 @@ export class Steps {
     if (typeof name !== 'string' || name.length < 1 || name.length > stepNameMax)
       rejectOption('name', name, `a text of 1 to ${stepNameMax} characters`);
     if (this.#begun.has(name)) {
-      const message = `this handler has already run step ${JSON.stringify(name)}: give each step its own name, for example with the id of its item`;
+      const message = `this handler has already run step ${JSON.stringify(name)}: give each step its own name, for example with the id of its item; to look again later, use claim.snooze`;
       throw errorFor('REQUEST_INVALID', message);
     }
-    const stored = this.#stored.get(name);
+    const stored = this.stored.visit(name);
     const [before] = this.#failed;
     // The failed step can still succeed in a retry, so no new step may compensate for it.
     if (stored === undefined && before !== undefined && !this.#failed.has(name)) {
@@ -103,31 +68,22 @@ export class Steps {
   }
 
   /** Like `begin`, for a step that ends the claim. Rejects if anything else runs. */
-  async beginWait(name: string, wait: WaitInit): Promise<Step | undefined> {
+  async beginWait(name: string): Promise<Step | undefined> {
     const stored = this.begin(name);
     if (stored !== undefined) return stored;
-    this.#checkNotRenamed(name, wait);
     this.#waits += 1;
-    // In a `Promise.race` of two waits, the job would wait only for the first.
-    await Promise.resolve();
-    queueMicrotask(() => {
-      this.#waits -= 1;
-    });
+    try {
+      // This also lets a second wait begin. In a `Promise.race` of two, the job would wait only for the first.
+      await this.stored.admit(name);
+    } finally {
+      queueMicrotask(() => {
+        this.#waits -= 1;
+      });
+    }
     if (this.#waits === 1 && this.#open === 0) return undefined;
     throw cannotWait(
       'a step or another wait runs; await one after the other, or use `waitMs`, `count` or `t.oneOf`',
     );
-  }
-
-  /** A renamed wait would wait again for the tuples that the job already has. */
-  #checkNotRenamed(name: string, wait: WaitInit): void {
-    for (const step of wait.template ? this.#stored.values() : []) {
-      if (!step.tuples || this.#begun.has(step.name) || !isSameWait(step.wait, wait)) continue;
-      const message = `the job has already taken the tuples of wait ${JSON.stringify(name)}, under the name ${JSON.stringify(step.name)}; keep the old name`;
-      const error = errorFor('STEP_CHANGED', message);
-      this.#failed.set(name, error);
-      throw error;
-    }
   }
 
   /**

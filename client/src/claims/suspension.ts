@@ -1,6 +1,6 @@
 /**
- * Ends the handler of a job that has begun to wait (decision 0034). The call rejects, so that `finally` blocks run. A
- * `catch` block can then change nothing in the space, and if it may have acted elsewhere, the program gets a warning.
+ * Ends the handler of a job that has begun to wait (decision 0034). The call rejects, so that `finally` blocks run. They
+ * can give back only what this run has borrowed. If a `catch` block may have acted elsewhere, the program gets a warning.
  */
 import { setImmediate } from 'node:timers';
 import { errorFor, type TupletError } from '../base/error.ts';
@@ -39,12 +39,13 @@ export class Suspension {
     return suspended();
   }
 
-  /** Call it when the handler has ended. `thrown` is undefined if it has returned. */
-  handlerEnded(handler: object, thrown: unknown): void {
-    const mayHaveActed = !this.#isRecognized && (this.#isSlow || catches(handler, this.#method));
+  /** Call it when the handler has ended. `thrown` is undefined if it has returned. Giving back takes time. */
+  handlerEnded(handler: object, thrown: unknown, hasBorrowed: boolean): void {
+    const isSlow = this.#isSlow && !hasBorrowed;
+    const mayHaveActed = !this.#isRecognized && (isSlow || catches(handler, this.#method));
     if (thrown === this.error && !this.#hasCalled && !mayHaveActed) return;
     warnOnce(
-      `a handler has continued after its job began to wait in claim.${this.#method}, although the job has not failed\nIts results and its calls of the space were ignored, but other effects were not. Await each wait, and begin each catch block around one with: if (error.reason === 'JOB_SUSPENDED') throw error`,
+      `a handler has continued after its job began to wait in claim.${this.#method}, although the job has not failed\nIts results were ignored, and it could change only the tags that it had changed outside steps, but it can have had other effects. Await each wait, and begin each catch block around one with: if (error.reason === 'JOB_SUSPENDED') throw error`,
     );
   }
 }

@@ -1,4 +1,5 @@
 /** Cancels, deletes and redrives jobs of other clients, one by one or all that match a template. */
+import { randomBytes } from 'node:crypto';
 import type { ChangeJobsRequestInit } from '@tuplet/proto/contract';
 import { TupletError } from '../base/error.ts';
 import { callerOf, thrown } from '../base/error-call-site.ts';
@@ -134,7 +135,12 @@ function changeAll(
   if (options?.states?.length === 0) return Promise.resolve(0);
   if (options?.signal?.aborted) throw TupletError.cancelled(options.signal.reason);
   const states = toStates(options?.states);
-  const request = { template: prepare(template).encode(), states, change };
+  const request = {
+    template: prepare(template).encode(),
+    states,
+    change,
+    requestId: randomBytes(16),
+  };
   const timed = { ...options, timeoutMs: options?.timeoutMs ?? timeoutDefaultMs };
   const counted = calls.send('changeJobs', request, timed, ({ count }) => count, Infinity);
   return counted.catch((error: TupletError) => {

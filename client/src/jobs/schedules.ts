@@ -13,7 +13,7 @@ import {
 import { checkTuples, tupleBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { readPage } from '../grid/queries.ts';
-import { timestampOf } from '../tuples/answers.ts';
+import { metaOf, timestampOf } from '../tuples/answers.ts';
 import type { GivenTuple, Storable } from '../tuples/argument-types.ts';
 import { t } from '../tuples/template.ts';
 import type { Value } from '../tuples/value.ts';
@@ -43,8 +43,10 @@ export interface Schedule<Tuple = unknown[]> {
   readonly timeZone: string;
   /** The tuple that each run writes. */
   readonly tuple: Tuple;
-  /** The next run. Undefined if the schedule is paused. */
+  /** The next run. Undefined if the schedule is paused or has stopped. */
   readonly next: Timestamp | undefined;
+  /** Why it has stopped, for example because its tuple no longer fits the definition of its tag. Set it again. */
+  readonly error?: string;
 }
 
 const scheduleChecks: Checks<ScheduleOptions> = {
@@ -144,7 +146,7 @@ async function readSchedules<Tuple>(
   options?: CallOptions,
 ): Promise<Schedule<Tuple>[]> {
   const template = [scheduleTag, t.string, t.int, t.any, t.string, t.list(t.rest), t.not(null)];
-  const states = ['ready', 'handed', 'claimed', 'delayed', 'waiting'] as const;
+  const states = ['ready', 'handed', 'claimed', 'delayed', 'waiting', 'dead'] as const;
   const rows: Row[] = [];
   let cursor: string | undefined;
   do {
@@ -157,11 +159,19 @@ async function readSchedules<Tuple>(
     const [, name, version] = row;
     if (version > (newest.get(name)?.[2] ?? 0)) newest.set(name, row);
   }
-  return [...newest.values()].map(([, name, , when, timeZone, tuple, next]) => ({
+  return Array.from(newest.values(), scheduleOf<Tuple>);
+}
+
+function scheduleOf<Tuple>(row: Row): Schedule<Tuple> {
+  const [, name, , when, timeZone, tuple, next] = row;
+  const { state, job } = metaOf(row) ?? {};
+  const error = state === 'dead' ? (job?.reasons.at(-1) ?? '') : undefined;
+  return {
     name,
     when: typeof when === 'string' ? when : { every: Number(when) },
     timeZone,
     tuple: tuple as Tuple,
-    next: next === false ? undefined : (next as Timestamp),
-  }));
+    next: next === false || error !== undefined ? undefined : (next as Timestamp),
+    ...(error !== undefined && { error }),
+  };
 }

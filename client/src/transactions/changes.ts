@@ -1,11 +1,12 @@
 /** Encodes the changes of a transaction. All functions throw if an argument is invalid. */
-import { encodeValue, type Float } from '@tuplet/proto';
-import type { ChangeInit, ClaimTokenInit } from '@tuplet/proto/contract';
+import { durationOfMs, encodeValue, type Float } from '@tuplet/proto';
+import type { ChangeInit, ClaimTokenInit, UpdateInit } from '@tuplet/proto/contract';
 import {
   checkField,
   type Field,
   type PutOptions,
   rejectOption,
+  type UpdateOptions,
   type WriteManyOptions,
 } from '../base/options.ts';
 import {
@@ -55,7 +56,7 @@ export function toComplete(claim: ClaimKey): ChangeInit {
   return { kind: { kind: 'complete', value: toVersion(claim) } };
 }
 
-export function toUpdate(template: unknown, values: unknown): ChangeInit {
+export function toUpdate(template: unknown, values: unknown, options?: UpdateOptions): ChangeInit {
   const prepared = prepare(template);
   const entries =
     typeof values === 'object' && !Array.isArray(values) ? Object.entries(values ?? {}) : [];
@@ -70,7 +71,15 @@ export function toUpdate(template: unknown, values: unknown): ChangeInit {
     );
     return { fieldIndex, value: valueBytes(checked) };
   });
-  return { kind: { kind: 'update', value: { template: prepared.encode(), fields } } };
+  const kept = { keepSteps: options?.keepSteps, leaseChange: toLeaseChange(options ?? {}) };
+  return { kind: { kind: 'update', value: { template: prepared.encode(), fields, ...kept } } };
+}
+
+function toLeaseChange({ leaseMs, keepLease }: UpdateOptions): UpdateInit['leaseChange'] {
+  if (leaseMs === undefined) return keepLease ? { kind: 'keepLease', value: true } : null;
+  if (keepLease) rejectOption('keepLease', keepLease, 'omitted if leaseMs is set');
+  if (leaseMs === Number.POSITIVE_INFINITY) return { kind: 'removeLease', value: true };
+  return { kind: 'lease', value: durationOfMs(leaseMs) };
 }
 
 export function toCancel(tupleId: number, reason = ''): ChangeInit {

@@ -23,6 +23,8 @@ import {
   rejectOption,
   timeChecks,
   timeListChecks,
+  type UpdateOptions,
+  updateOwnChecks,
   type WriteManyOptions,
   type WriteOptions,
   waitChecks,
@@ -408,9 +410,13 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     );
   }
 
-  update(template: unknown, values: unknown, options?: never): void {
-    this.#change(methods.update, options, {}, () => {
-      this.#add(toUpdate(template, values), template);
+  update(
+    template: unknown,
+    values: unknown,
+    options?: Omit<UpdateOptions, keyof CallOptions>,
+  ): void {
+    this.#change(methods.update, options, updateOwnChecks, () => {
+      this.#add(toUpdate(template, values, options), template);
       this.lostEdits.onUpdated(values);
     });
   }

@@ -8,6 +8,7 @@ import type {
   ManyOptions,
   OrderOptions,
   PutOptions,
+  UpdateOptions,
   WriteManyOptions,
   WriteOptions,
 } from '../base/options.ts';
@@ -133,7 +134,11 @@ export interface Transaction {
   put<const Fields extends GivenTuple>(tuple: Storable<Fields>, options?: Own<PutOptions>): void;
 
   /** See `Space.update`. If no tuple matches at the commit, the transaction rejects with CONDITION_FAILED. */
-  update<const From extends Template>(template: From, values: NewValues<From>): void;
+  update<const From extends Template>(
+    template: From,
+    values: NewValues<From>,
+    options?: Own<UpdateOptions>,
+  ): void;
 
   /** Removes the tuple with this key. `onDead` does not run: see `Space.delete`. */
   delete(tag: TagOrType, key: Writable): void;

@@ -111,6 +111,8 @@ export interface Wait {
   readonly template: Uint8Array | undefined;
   /** How many matches it needs. 0 without a template. */
   readonly count: number;
+  /** The date that the handler has given it, if any. */
+  readonly until?: Timestamp | undefined;
 }
 
 /** A finished step of the work on a tuple. */
@@ -122,6 +124,10 @@ export interface Step {
   readonly tuples?: Value[][] | undefined;
   /** What it has waited for, if it was `Claim.sleep` or `Claim.waitFor`. */
   readonly wait?: Omit<Wait, 'name'> | undefined;
+  /** True if `onDead` has stored it. */
+  readonly undoes?: boolean | undefined;
+  /** True if it ran inside another step. */
+  readonly inner?: boolean | undefined;
 }
 
 const stateNames = new Map(
@@ -207,8 +213,10 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
     crashes,
     reasons,
     failedAt: timestampOf(failedAt),
-    steps: steps.map(({ name, result, tuples, waitFor: wait }) => ({
+    steps: steps.map(({ name, result, tuples, undoes, inner, waitFor: wait }) => ({
       name,
+      ...(undoes && { undoes }),
+      ...(inner && { inner }),
       result: decodeResult(result, isExact) as Step['result'],
       ...(tuples.length > 0 && {
         tuples: tuples.map((bytes) => valuesOf(bytes, isExact ? asStored : undefined)),
@@ -223,7 +231,12 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
     wait:
       wait === null
         ? undefined
-        : { name: wait.name, template: wait.template?.slice(), count: wait.count },
+        : {
+            name: wait.name,
+            template: wait.template?.slice(),
+            count: wait.count,
+            ...(wait.until && { until: timestampOf(wait.until) }),
+          },
     ...(message.canEnd && { canEnd: true }),
     ...(message.replaced && { restartsAt: timestampOf(message.restartsAt) }),
   };

@@ -1,4 +1,5 @@
 /** What a program sees of a worker: its handler, its options and its methods. */
+import type { StepChanges } from '../base/options.ts';
 import type { Claim } from '../claims/claim.ts';
 import type { WritableTuple } from '../tuples/argument-types.ts';
 
@@ -75,6 +76,14 @@ export interface WorkerOptions<Tuple> {
    * Default: no limit.
    */
   readonly deadlineMs?: number;
+  /**
+   * Says which steps you have renamed, added or removed, until the jobs of the old handler have ended.
+   *
+   * ```ts
+   * { stepChanges: { renamed: { charge: 'charge card' }, added: ['check fraud'], removed: ['fax'] } }
+   * ```
+   */
+  readonly stepChanges?: StepChanges;
 }
 
 /** Options of `worker` for batches. `Size` is the type of `batch`. */

@@ -12,7 +12,7 @@ import type { HandlerScope } from '../calls/nested-call-checks.ts';
 import { tagOf } from '../calls/opentelemetry.ts';
 import { isTupleList } from '../calls/request-fields.ts';
 import { timeLeft, withinTimeout } from '../calls/time-left.ts';
-import { ActiveClaim } from '../claims/active-claim.ts';
+import { ActiveClaim, slept } from '../claims/active-claim.ts';
 import type { ClaimCalls } from '../claims/claim-calls.ts';
 import { type ClaimLink, type ClaimWorker, leavesClaim } from '../claims/claim-link.ts';
 import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
@@ -26,7 +26,7 @@ import type { WorkerOptions } from './worker-api.ts';
 const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'MEMORY_FULL']);
 /** Pause before a transaction without room is repeated, in ms. */
 const roomPollMs = 1_000;
-/** Pause of a job that has had no room until its worker was closed, in ms. */
+/** Pause of a job whose transaction has had no room until its worker was closed, in ms. */
 const postponeMs = 5_000;
 /** Longest pause before a job is tried again whose tuples were claimed, in ms. */
 const busyRetryMs = 1_000;
@@ -47,6 +47,8 @@ const storing: ReadonlySet<string | undefined> = new Set([
 
 const ignoredMessage =
   'the handler has ended the claim, so its results are ignored; write them with tx.write in claim.complete';
+const sleptMessage =
+  'the handler has returned the result of claim.sleep, which would complete the job; to run the job again later, use claim.snooze; to complete it after the sleep, return nothing';
 const unawaitedMessage =
   'the handler has returned while a step was running: await each step, sleep and waitFor, and put a time limit inside its function';
 
@@ -57,7 +59,7 @@ export type Return = PromiseSettledResult<unknown>;
 export interface JobOwner {
   readonly stream: ResumingStream;
   readonly space: ClaimCalls;
-  readonly options: Pick<WorkerOptions<never>, 'claimTimeoutMs'>;
+  readonly options: Pick<WorkerOptions<never>, 'claimTimeoutMs' | 'stepChanges'>;
   /** Aborts when the worker is closed. */
   readonly closing: AbortSignal;
   /** Tells the program of a failure. `isOwn`: the handler has not thrown it. */
@@ -81,22 +83,16 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   #steps: Set<Promise<unknown>> | undefined;
   #hasLeftSteps = false;
   #hasBatchFailed = false;
-  /** Its calls that have found no room, and are being repeated. Undefined until the first one. */
-  #callsWithoutRoom: Set<object> | undefined;
+  #hasLackedRoom = false;
 
   constructor(assignment: Assignment, tuple: unknown[], owner: JobOwner) {
     this.assignment = { ...assignment, stored: null };
-    this.claim = new ActiveClaim(tuple, owner.space.calls, this);
+    this.claim = new ActiveClaim(tuple, owner.space.calls, this, owner.options.stepChanges);
     this.#owner = owner;
   }
 
   get hasTimeout(): boolean {
     return this.#owner.options.claimTimeoutMs !== undefined;
-  }
-
-  /** If so, the node can give its slot to a deeper job (semantics 10.4). */
-  get waitsForRoom(): boolean {
-    return (this.#callsWithoutRoom?.size ?? 0) > 0;
   }
 
   settle(item: SettlementInit, options?: CallOptions): Promise<void> {
@@ -110,12 +106,9 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
 
   #report(report: ReportInit, isEnd: boolean, options: CallOptions | undefined): Promise<void> {
     if (options?.signal?.aborted) throw TupletError.cancelled(options.signal.reason);
-    const reply = this.#owner.stream.report(report, isEnd, (error) =>
-      this.#noteIfFull(report, error),
-    );
+    const reply = this.#owner.stream.report(report, isEnd, (error) => this.#noteIfFull(error));
     if (isEnd) this.#owner.reported(this);
     const replied = (error?: TupletError): void => {
-      this.#callsWithoutRoom?.delete(report);
       if (error && leavesClaim(error)) this.#owner.reopened(this);
       else if (isEnd) this.#owner.ended(this);
     };
@@ -147,9 +140,9 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     const { closing, stream } = this.#owner;
     for (;;) {
       try {
-        return await call().finally(() => this.#callsWithoutRoom?.delete(call));
+        return await call();
       } catch (error) {
-        if (closing.aborted || !this.#noteIfFull(call, TupletError.from(error))) throw error;
+        if (closing.aborted || !this.#noteIfFull(TupletError.from(error))) throw error;
       }
       stream.report({ waitingForRoom: this.assignment.claim }).catch(ignore);
       await pause(roomPollMs, closing);
@@ -171,7 +164,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
       this.leave = (suspension) => {
         const ended = (thrown?: unknown): void => {
           if (scope !== undefined) scope.fence = undefined;
-          suspension.handlerEnded(handler, thrown);
+          suspension.handlerEnded(handler, thrown, scope?.borrowed !== undefined);
         };
         if (scope !== undefined) scope.fence = () => suspension.refusal();
         working.then(() => ended(), ended);
@@ -199,6 +192,8 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     // A retry could skip that step, and complete the job without the later ones.
     if (this.#hasLeftSteps)
       return this.#fail(new Failure(unawaitedMessage, { retry: false }), true);
+    if (returned.value === slept)
+      return this.#fail(new Failure(sleptMessage, { retry: false }), true);
     const results = (returned.value ?? undefined) as unknown[] | undefined;
     if (!this.claim.isSettled)
       return this.claim.complete(results).then(ignore, (error) => this.#fail(error, true));
@@ -231,12 +226,11 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   }
 
   /** Returns whether the error says that there is no room. */
-  #noteIfFull(call: object, { reason, message }: TupletError): boolean {
+  #noteIfFull({ reason, message }: TupletError): boolean {
     if (!fullReasons.has(reason)) return false;
     const text = `the results of tuple ${this.claim.id} wait for room: ${message}`;
-    if (this.#callsWithoutRoom === undefined) process.emitWarning(text, { type: 'TupletWarning' });
-    this.#callsWithoutRoom ??= new Set();
-    this.#callsWithoutRoom.add(call);
+    if (!this.#hasLackedRoom) process.emitWarning(text, { type: 'TupletWarning' });
+    this.#hasLackedRoom = true;
     return true;
   }
 }

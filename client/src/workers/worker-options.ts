@@ -21,6 +21,7 @@ export const workerChecks: Checks<WorkerOptions<never> & BatchOptions<number | u
   stallTimeoutMs: claimChecks.stallTimeoutMs,
   maxErrors: claimChecks.maxErrors,
   maxCrashes: claimChecks.maxCrashes,
+  stepChanges: claimChecks.stepChanges,
   offlineTimeoutMs: (name, ms) => checkedMs(name, ms, [0, Number.POSITIVE_INFINITY]),
   onFailure: checkedFunction,
   onDead: checkedFunction,

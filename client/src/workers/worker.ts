@@ -222,7 +222,7 @@ export class StreamWorker implements Worker {
     const jobs = batch.map(
       (each) => new WorkerJob(each, tupleOf(each.stored, converter), this.#owner),
     );
-    const run = { jobs, hangTimer: undefined, fence: undefined };
+    const run = { jobs, hangTimer: undefined, fence: undefined, borrowed: undefined };
     for (const job of jobs) this.#jobs.set(claimName(job.assignment.claim), [job, run]);
     this.#host.heartbeatThread.claimed(this.stream.session, this.#options.stallTimeoutMs);
     this.#waiting.push(run);
@@ -235,7 +235,8 @@ export class StreamWorker implements Worker {
     const { signal } = this.#closing;
     for (let run = this.#waiting.first(); run !== undefined; run = this.#waiting.first()) {
       const isUnwanted = signal.aborted || run.jobs.every(({ claim }) => claim.interruption);
-      if (!isUnwanted && (this.#blockedMs >= blockedMsMax || !this.#hasFreeSlot())) return;
+      const isFull = this.#running.size >= (this.#options.concurrency ?? concurrencyDefault);
+      if (!isUnwanted && (this.#blockedMs >= blockedMsMax || isFull)) return;
       this.#waiting.shift();
       if (isUnwanted) for (const job of run.jobs) giveBack(job);
       else this.#start(run);
@@ -243,16 +244,6 @@ export class StreamWorker implements Worker {
     if (!signal.aborted || this.#running.size > 0) return;
     if (this.#host.workers.has(this)) setTimeout(this.#ended.resolve, closeMsMax).unref();
     else this.#ended.resolve();
-  }
-
-  /** Handlers that wait for room do not count, because the next job may be the one that makes it. */
-  #hasFreeSlot(): boolean {
-    let excess = this.#running.size - (this.#options.concurrency ?? concurrencyDefault);
-    for (const { jobs } of this.#running.keys()) {
-      if (excess < 0) break;
-      if (jobs.some((job) => job.waitsForRoom)) excess -= 1;
-    }
-    return excess < 0;
   }
 
   /** Starts a handler. If it blocks the event loop, the next one starts later. */

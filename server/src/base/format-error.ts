@@ -1,10 +1,19 @@
 /** The format of this version's data, and the error for data that it cannot read. */
 
 /**
- * The format of data folders, backups and the messages between nodes. A version reads only its own.
+ * The format of data folders, backups and the messages between nodes. All nodes of a cluster must have the same.
  * `schema/test/format.test.ts` fails when it must be raised.
  */
-export const dataFormat: number = 27;
+export const dataFormat: number = 28;
+/** The oldest format of folders and backups that this version opens: that of 1.0.0-rc.2. */
+export const dataFormatMin: number = 27;
+/** For messages. */
+export const formatsText: string = `formats ${dataFormatMin} to ${dataFormat}`;
+
+/** Whether this version opens folders and backups of a format. */
+export function opensFormat(format: unknown): boolean {
+  return typeof format === 'number' && format >= dataFormatMin && format <= dataFormat;
+}
 
 /** Describes data of another version, which this one cannot read. */
 interface FormatFound {
@@ -41,15 +50,9 @@ export class FormatError extends Error {
 export const exportAdvice =
   'run `tuplet export all.ndjson` with that version, then start this version with an empty folder and run `tuplet import all.ndjson`';
 
-/** Throws FormatError if a file in a data folder has another format. */
+/** Throws FormatError if this version cannot open a file in a data folder. */
 export function checkFormat(what: string, found: number, file: string): void {
-  if (found === dataFormat) return;
+  if (opensFormat(found)) return;
   const fix = `to keep the data, start the version of tuplet that wrote it, ${exportAdvice}`;
-  throw new FormatError({
-    what,
-    found: `format ${found}`,
-    read: `format ${dataFormat}`,
-    file,
-    fix,
-  });
+  throw new FormatError({ what, found: `format ${found}`, read: formatsText, file, fix });
 }

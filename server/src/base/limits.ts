@@ -210,8 +210,6 @@ assert(
  * so resending such calls can need more. They then wait until there is room (`LeaderChanges`).
  */
 export const openBytesMax: number = 128 * mebibyte;
-/** The depth of a job is stored in a byte. */
-export const depthMax = 255;
 /** Approximate memory of a tuple without its content, in bytes. */
 export const tupleOverheadBytes = 140;
 /** Maximum number of changes of a transaction, and of tuples that a job waits for (semantics 5.6, 15.11). */

@@ -6,6 +6,7 @@
 const sentences = {
   expired: () => 'the lease of the job has ended',
   deleted: () => 'a client has deleted its key',
+  cancelled: () => 'a client has cancelled the job',
   'other-worker': () =>
     'a debounced put has passed the job to another worker while a run was unfinished; start a worker whose template matches both the old and the new fields, then redrive the job',
   'timed-out': () => 'the claim has timed out',

@@ -146,6 +146,26 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
     (tag, key) =>
       `the unique key ${key} of tag ${tag} belongs to an ending job with steps, but its worker has no onDead, so a new job would never run; delete the old job first, or give the worker an onDead`,
   ],
+  'key-dead': [
+    'KEY_EXISTS',
+    (tag, key) =>
+      `the unique key ${key} of tag ${tag} belongs to a dead job that has finished steps or must be undone, so a new job would never run; redrive the old job or delete it first, and give its worker an onDead`,
+  ],
+  'has-steps': [
+    'JOB_HAS_STEPS',
+    (name) =>
+      `step ${JSON.stringify(name)} of the job has run with its present fields; cancel the job and write it again, or use update with keepSteps if no step depends on the fields that change`,
+  ],
+  'several-match': [
+    'UPDATE_AMBIGUOUS',
+    () =>
+      'several tuples match the template, but an update changes one; add a field that tells them apart, or read them in a transaction and update each',
+  ],
+  'has-lease': [
+    'UPDATE_AMBIGUOUS',
+    () =>
+      'the record has a lease, and would expire with its new fields; pass leaseMs: Infinity to make it permanent, a new leaseMs, or keepLease',
+  ],
   'batch-key-exists': [
     'BATCH_HAS_DUPLICATE',
     (tag, key, state) =>
@@ -159,7 +179,7 @@ const errors: Record<RejectionCause, readonly [ErrorReason, (...values: string[]
   'step-changed': [
     'STEP_CHANGED',
     (name, part) =>
-      `step ${JSON.stringify(name)} was stored with a different ${part}; keep the old step for jobs that have it in claim.steps, and widen the template of a wait instead of renaming it`,
+      `step ${JSON.stringify(name)} was stored with a different ${part}; keep the old step for jobs that have it in claim.steps, or widen the template of the wait`,
   ],
   'steps-too-large': [
     'REQUEST_TOO_LARGE',

@@ -3,12 +3,12 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import test from 'ava';
-import { dataFormat } from '../../src/base/format-error.ts';
+import { dataFormatMin, formatsText } from '../../src/base/format-error.ts';
 import { checksum } from '../../src/node/system/checksum.ts';
 import { runCommand } from './command.ts';
 import { describeFiles } from './describe-files.ts';
 
-const format = dataFormat - 1;
+const format = dataFormatMin - 1;
 
 /** The start of `log/identity`. In every format, a snapshot file has its format and checksum at the same offsets. */
 function logIdentity(): Buffer {
@@ -39,7 +39,7 @@ for (const [file, command] of [
     const before = describeFiles(folder);
     const { code, said } = await runCommand(command.split(' '), { cwd });
     t.not(code, 0);
-    const formats = `format ${format}, this version reads format ${dataFormat}`;
+    const formats = `format ${format}, this version reads ${formatsText}`;
     t.regex(said.join(), new RegExp(`/old[:/].*${formats}.*tuplet export .*tuplet import `));
     t.deepEqual(describeFiles(folder), before);
   });

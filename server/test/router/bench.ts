@@ -274,7 +274,6 @@ export function stored(partition: number, counter: number, bytes: Uint8Array): S
     job: undefined,
     trace: undefined,
     originalId: undefined,
-    depth: undefined,
     writtenAtMs: 0 as TimestampMs,
     leaseEndMs: undefined,
     state: 'ready',

@@ -1,30 +1,14 @@
-/** Starts this version on the data folder of each released or withdrawn one. */
+/** Starts this version on the data folder of each released one. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, t as m } from '@tuplet/client';
 import test from 'ava';
-import { runCommand } from '../process/command.ts';
-import { describeFiles } from '../process/describe-files.ts';
 import { ServerProcess } from '../process/server-process.ts';
 import { contentsOf } from './contents.ts';
 import { releasedFolder, unpack } from './releases.ts';
 
-const withdrawn = ['1.0.0-rc.1'];
-
-for (const version of withdrawn)
-  test(`the folder of version ${version} is refused, and stays untouched`, async (t) => {
-    const folder = mkdtempSync(join(tmpdir(), 'tuplet-withdrawn-'));
-    t.teardown(() => rmSync(folder, { recursive: true }));
-    unpack(join(releasedFolder, version, 'data'), folder);
-    const before = describeFiles(folder);
-    const { code, said } = await runCommand(['serve', '--listen', '127.0.0.1:0', '--data', folder]);
-    t.not(code, 0);
-    t.regex(said.join(), /has format \d+, this version reads format \d+.*tuplet export /);
-    t.deepEqual(describeFiles(folder), before);
-  });
-
-for (const version of readdirSync(releasedFolder).filter((each) => !withdrawn.includes(each)))
+for (const version of readdirSync(releasedFolder))
   test(`the data of version ${version} is intact, and its waiting job continues`, async (t) => {
     const folder = mkdtempSync(join(tmpdir(), 'tuplet-released-'));
     unpack(join(releasedFolder, version, 'data'), folder);

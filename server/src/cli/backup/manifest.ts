@@ -1,7 +1,13 @@
 /** Reads and writes `manifest.json`, the description of a backup. */
 
 import { BackupError } from '../../base/backup-error.ts';
-import { dataFormat, exportAdvice, FormatError } from '../../base/format-error.ts';
+import {
+  dataFormat,
+  exportAdvice,
+  FormatError,
+  formatsText,
+  opensFormat,
+} from '../../base/format-error.ts';
 
 /** Name of the manifest in the backup's folder. */
 export const manifestName = 'manifest.json';
@@ -56,11 +62,11 @@ export function decodeManifest(bytes: Uint8Array): Manifest {
     throw new BackupError(`${manifestName} is not valid JSON`, { cause: error });
   }
   const { format, ...found } = content;
-  if (format !== dataFormat)
+  if (!opensFormat(format))
     throw new FormatError({
       what: 'backup',
       found: `format ${String(format)}`,
-      read: `format ${dataFormat}`,
+      read: formatsText,
       fix: `to keep the data, restore it with version ${found.version} (\`tuplet serve --restore\`), ${exportAdvice}`,
     });
   const { partitions = 0, groups = [] } = found;

@@ -43,7 +43,10 @@ export function addScheduleCommands(program: Command): void {
         const heads = ['NAME', 'WHEN', 'TIME ZONE', 'NEXT RUN', 'TUPLE'];
         showRows(await space.schedules.list(), jsonOf, heads, (one) => [
           ...[one.name, whenText(one.when), typeof one.when === 'string' ? one.timeZone : ''],
-          ...[instant(one.next) ?? 'paused', shortened(formatTuple(one.tuple as Writable[]))],
+          ...[
+            instant(one.next) ?? (one.error === undefined ? 'paused' : `stopped: ${one.error}`),
+            shortened(formatTuple(one.tuple as Writable[])),
+          ],
         ]);
       }),
     );

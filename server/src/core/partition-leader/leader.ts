@@ -49,6 +49,7 @@ import { Housekeeping } from './housekeeping.ts';
 import { Inspections } from './inspection/inspections.ts';
 import { ClaimWatches } from './jobs/claim-watches.ts';
 import { HistoryLimits } from './jobs/history-limits.ts';
+import { RoomWaiters } from './jobs/room-waiters.ts';
 import { Sweeps } from './jobs/sweeps.ts';
 import { WakeUps } from './jobs/wake-ups.ts';
 import { Mutations } from './mutations.ts';
@@ -87,6 +88,8 @@ export interface LeaderStats {
   readonly blocked: number;
   /** How long it has seen its oldest intent, in ms. 0 if there is none. */
   readonly oldestIntentMs: number;
+  /** Why jobs wait for room. Undefined if none does. */
+  readonly lackOfRoom: string | undefined;
   readonly indexes: number;
   readonly indexBytes: number;
 }
@@ -117,6 +120,7 @@ export class Leader implements RowObserver {
   readonly #jobWaiters: JobWaiters;
   readonly #callWaiters: CallWaiters;
   readonly #wakeUps: WakeUps;
+  readonly #roomWaiters: RoomWaiters;
   readonly #inspections: Inspections;
   readonly #shares: Shares;
   readonly #limiter: Limiter;
@@ -148,6 +152,7 @@ export class Leader implements RowObserver {
     this.#historyLimits = new HistoryLimits(context);
     this.#sweeps = new Sweeps(context, this.#outboxMessages);
     this.#wakeUps = new WakeUps(context);
+    this.#roomWaiters = new RoomWaiters(context);
     this.#inspections = new Inspections(context, {
       transactions: this.#waiters,
       jobs: this.#jobWaiters,
@@ -430,6 +435,7 @@ export class Leader implements RowObserver {
     this.#mutations.coordinator.tick();
     this.#waiters.tick();
     this.#jobWaiters.tick();
+    this.#roomWaiters.tick();
     this.#readers.tick();
     this.#limiter.tick();
     this.#context.tick();
@@ -474,6 +480,7 @@ export class Leader implements RowObserver {
       parked: this.#sessionGate.parkedCount,
       blocked: this.#context.parked.count,
       oldestIntentMs: this.#mutations.coordinator.participant.oldestIntentMs,
+      lackOfRoom: this.#roomWaiters.problem,
       ...this.#context.indexes.stats(),
     };
   }

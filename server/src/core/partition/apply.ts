@@ -9,6 +9,7 @@ import { assert, InvariantError, present, unreachable } from '../../base/assert.
 import { idIn, type Sequence, type SessionId, type SpaceId, type TupleId } from '../../base/ids.ts';
 import type {
   CancelCommand,
+  ChangeJobsCommand,
   ClaimOptions,
   Command,
   CommitCommand,
@@ -33,8 +34,9 @@ import { rejected } from '../../schema/rejections.ts';
 import { callWork } from './entry-work.ts';
 import { applyDefine } from './grid/apply-definition.ts';
 import { writeBlocker } from './grid/key-checks.ts';
-import { resolve } from './jobs/apply-effects.ts';
+import { resolve, writeSuccessor } from './jobs/apply-effects.ts';
 import { cancelOrDelete, changeJobs } from './jobs/cancel.ts';
+import { addCount } from './jobs/change-counts.ts';
 import { handedTuple } from './jobs/describe-tuples.ts';
 import {
   admitsTake,
@@ -108,7 +110,7 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
     case 'cancel':
       return applyCancel(state, command);
     case 'change-jobs':
-      return { kind: 'changed', ...changeJobs(state, command) };
+      return applyChangeJobs(state, command);
     case 'wake':
       for (const job of command.jobs)
         if (waitExists(state, job)) wakeJob(state, state.tuples.rowOf(job.tuple));
@@ -207,17 +209,21 @@ function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
     state.intents.count > 0 &&
     state.intents.blockerOf(footprintOfWrites(state, space, command.tuples));
   if (intent) return { kind: 'miss', intent };
-  const blocker = writeBlocker(state, space, command.tuples);
+  const leaving = new Map<Uint8Array, Row>();
+  const blocker = writeBlocker(state, space, command.tuples, leaving);
   if (blocker !== undefined && 'busy' in blocker) return { kind: 'miss', ...blocker };
   if (blocker !== undefined)
     return finish(state, command, { kind: 'unchanged', rejection: blocker });
   const tuples = command.tuples.map((tuple) => {
+    const row = leaving.get(tuple.bytes);
+    if (row !== undefined) return writeSuccessor(state, space, row, tuple);
     const written = writeTuple(state, space, tuple);
     keepOrigin(state, written.id, tuple);
     return written;
   });
   const outcome = finish(state, command, { kind: 'written', tuples });
-  if (command.handOvers.length === 0) return outcome;
+  // A successor is not ready yet. Without their results, the takes search again.
+  if (command.handOvers.length === 0 || leaving.size > 0) return outcome;
   // Each hand-over is checked separately, like an E1 entry. If it is rejected, its tuple stays ready.
   const handOvers = command.handOvers.map(({ tuple, to, claim: options }): OperationOutcome => {
     const { id } = present(tuples[tuple], 'a hand-over must name a tuple of its write');
@@ -304,6 +310,13 @@ function applyCancel(state: PartitionParts, command: CancelCommand): Outcome {
   if (early !== undefined) return early;
   const identity = identityIfHere(state, command, [command]);
   return finish(state, identity, { kind: 'cancelled', found: cancelOrDelete(state, command) });
+}
+
+function applyChangeJobs(state: PartitionParts, command: ChangeJobsCommand): Outcome {
+  const changed = changeJobs(state, command);
+  if (command.request !== undefined && changed.count > 0)
+    addCount(state, command.request, changed.count);
+  return { kind: 'changed', ...changed };
 }
 
 /** Renews the lease of a tuple in any state. An expired lease cannot be renewed. */

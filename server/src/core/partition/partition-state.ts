@@ -5,6 +5,7 @@
  */
 
 import { assert } from '../../base/assert.ts';
+import { dataFormat, dataFormatMin } from '../../base/format-error.ts';
 import {
   idIn,
   type LogIndex,
@@ -110,6 +111,8 @@ export class PartitionState implements PartitionParts {
    * higher one.
    */
   level: number = levels.levelMin;
+  /** See JobParts. */
+  format: number = dataFormat;
   /** The level of the snapshot from which the state was loaded. 0: none. */
   snapshotLevel = 0;
   /** Index of the last applied entry. 0 if there is none. */
@@ -243,6 +246,7 @@ export class PartitionState implements PartitionParts {
     this.finished.beginEntry();
     postponeDeadlines(this, lastMs);
     if (entry.command.kind === 'lead') {
+      this.format = entry.command.format ?? dataFormatMin;
       this.requests.noticeLeader(lastMs, this.timestampMs);
       // Raft puts an empty entry before this one.
       this.revisionBeforeLead = this.revision - 2;

@@ -17,6 +17,7 @@ import { resolve } from './jobs/apply-effects.ts';
 import {
   beginWait,
   canRevive,
+  endDelay,
   failJob,
   forgetTake,
   interruption,
@@ -106,6 +107,7 @@ function settleOne(state: SettleParts, space: SpaceId, claimed: SettledClaim): b
   if (state.tuples.rows.isClaimed(row)) settleClaimed(state, row, settlement);
   else if (settlement.kind !== 'release') return false;
   else if (isWaiting(state, row)) redriveWait(state, row);
+  else if (state.jobs.of(row).lacks !== undefined) endDelay(state, row);
   else if (canRevive(state, row)) reviveJob(state, row, settlement.retryMs);
   else return false;
   return true;

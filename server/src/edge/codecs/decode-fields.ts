@@ -118,7 +118,7 @@ export function claimKeyOf(claim: contract.ClaimToken | null, path: string): Cla
   };
 }
 
-export function stepOf({ name, result, waitFor }: contract.Step, path: string): Step {
+export function stepOf({ name, result, waitFor, inner }: contract.Step, path: string): Step {
   stepNameOf(name, `${path}.name`);
   if (waitFor !== null) {
     const wait = decodeStepWait(waitFor, `${path}.wait_for`);
@@ -128,7 +128,7 @@ export function stepOf({ name, result, waitFor }: contract.Step, path: string): 
   const value = result === null || result.length === 0 ? undefined : canonicalValue(result);
   if (value !== undefined && isProblem(value))
     reject(value.reason, `${path}.result`, value.message);
-  return { kind: 'step', name, result: value };
+  return { kind: 'step', name, result: value, ...(inner && { inner }) };
 }
 
 export function stepNameOf(name: string, field: string): string {

@@ -159,11 +159,18 @@ function changeOf(
       };
     }
     case 'update': {
-      const { template, fields } = change.value;
+      const { template, fields, keepSteps, leaseChange } = change.value;
+      const isRemoved = leaseChange?.kind === 'removeLease';
       return {
         kind: 'update',
         template: required(template, `${at}.template`),
         fields: fieldValuesOf(fields, `${at}.fields`),
+        keepsSteps: keepSteps || undefined,
+        leaseMs:
+          leaseChange?.kind === 'lease'
+            ? durationMs(leaseChange.value, `${at}.lease`, 1)
+            : undefined,
+        removesLease: leaseChange?.value === true ? isRemoved : undefined,
       };
     }
     case 'cancel': {

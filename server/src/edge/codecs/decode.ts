@@ -59,6 +59,7 @@ import {
   decodeNewTuple,
   operationOf,
   positive,
+  requestIdOf,
   required,
   type SpaceById,
   spaceOf,
@@ -256,6 +257,10 @@ function changeJobsOf(message: contract.ChangeJobsRequest, space: SpaceRef): Req
     template,
     states: states.length === 0 ? usual : statesOf(states),
     change,
+    requestId:
+      message.requestId.length === 0
+        ? undefined
+        : requestIdOf(message.requestId, message, 'request_id'),
     waitMs: wait === null ? Infinity : durationMs(wait, 'wait', 1),
   };
 }
@@ -441,14 +446,15 @@ function copiesOf({ originals }: contract.ImportRequest): readonly RequestedTupl
 function copyOf(stored: contract.StoredTuple, field: string): RequestedTuple {
   const { tuple, state, deliveries, failures, writtenAt, leaseEnd, job, trace } = stored;
   const steps = job === null ? [] : copiedSteps(job, tuple?.length ?? 0, `${field}.job`);
-  // A copy does not wait for tuples: its handler begins the wait again.
-  const due = state === TupleState.WAITING ? null : (job?.due ?? null);
   const isHeld = state === TupleState.CLAIMED || state === TupleState.HANDED;
   const original: Original = {
     id: stored.originalId || stored.tupleId,
     writtenAtMs: instantMs(writtenAt, `${field}.written_at`),
     leaseEndMs: instantMs(leaseEnd, `${field}.lease_end`),
-    dueMs: isHeld ? undefined : instantMs(due, `${field}.job.due`),
+    dueMs: isHeld ? undefined : instantMs(job?.due ?? null, `${field}.job.due`),
+    isWaiting: state === TupleState.WAITING || undefined,
+    waitName: job?.waitFor ? shortened(job.waitFor.name) : undefined,
+    untilMs: instantMs(job?.waitFor?.until ?? null, `${field}.job.wait_for.until`),
     isDead: state === TupleState.DEAD,
     // Takes return the steps only of a tuple that has returned.
     deliveries: Math.min(Math.max(deliveries + Number(isHeld), steps.length > 0 ? 1 : 0), 2 ** 31),
@@ -487,6 +493,7 @@ function copiedSteps(job: contract.Job, tupleBytes: number, field: string): read
     return {
       ...stepOf(step, path),
       ...(tuples.length > 0 && { tuples }),
+      ...(step.undoes && { undoes: true }),
     };
   });
   const begun = job.begunSteps.map((name, at): Step => {

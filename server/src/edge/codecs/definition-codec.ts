@@ -103,7 +103,7 @@ export function definitionOf(message: contract.Definition | null): Definition {
 }
 
 function contradiction(definition: Definition): string | undefined {
-  const { key, isUnique, isOrdered, isFair, weights, priority, perKey } = definition;
+  const { tags, key, isUnique, isOrdered, isFair, weights, priority, perKey } = definition;
   const uses = Object.entries({
     unique: isUnique,
     ordered: isOrdered,
@@ -116,6 +116,15 @@ function contradiction(definition: Definition): string | undefined {
       needsKey === 'ordered' ? '. To keep all jobs of the tag in one order, use key: 0' : '';
     return `${needsKey} needs a key; add for example key: 1${whole}`;
   }
+  // Tags that share a definition can each have a tuple with the same key.
+  const [comparesJobs] =
+    Object.entries({
+      ordered: isOrdered,
+      fair: isFair,
+      'concurrency.perKey': perKey.atOnce > 0,
+    }).find(([, isSet]) => isSet) ?? [];
+  if (isUnique && tags.length === 1 && comparesJobs !== undefined)
+    return `${comparesJobs} has no effect with unique, because each key has only one job; remove one of them`;
   if (key.length > keyFieldsMax) return `the key has ${key.length} fields, limit ${keyFieldsMax}`;
   if (new Set(key.map(({ text }) => text)).size < key.length) return 'the key has a field twice';
   // The key of a tuple would contain the inner value again for each record around it.

@@ -254,8 +254,10 @@ function jobOf(job: JobInfo, { id, writtenAtMs: sinceMs }: StoredTuple): contrac
     crashes,
     steps: steps
       .filter(({ isOpen }) => !isOpen)
-      .map(({ name, result, tuples, wait: waited }) => ({
+      .map(({ name, result, tuples, undoes, inner, wait: waited }) => ({
         name,
+        inner,
+        undoes,
         result,
         tuples,
         waitFor: waited && encodeStepWait(waited),
@@ -263,7 +265,10 @@ function jobOf(job: JobInfo, { id, writtenAtMs: sinceMs }: StoredTuple): contrac
     begunSteps: steps.filter(({ isOpen }) => isOpen).map(({ name }) => name),
     ending:
       reason === undefined ? undefined : { cause: causeNumbers[cause], reason: reasonText(reason) },
-    waitFor: wait && !hasTurn ? { name: wait.name, ...(need && encodeStepWait(need)) } : undefined,
+    waitFor:
+      wait && !hasTurn
+        ? { name: wait.name, until: instant(wait.untilMs), ...(need && encodeStepWait(need)) }
+        : undefined,
     place: hasTurn
       ? encodePlace(need && { owner: id, isJob: true, priority, sinceMs, need, kept })
       : undefined,

@@ -46,6 +46,7 @@ export type AlarmKind =
   | 'DISK_HUNG'
   | 'DISK_FULL'
   | 'MEMORY_FULL'
+  | 'JOBS_BLOCKED'
   | 'NO_ROOM'
   | 'DISK_NEARLY_FULL'
   | 'MEMORY_NEARLY_FULL'
@@ -73,6 +74,8 @@ export interface NodeCondition {
   readonly stopped: readonly GroupId[];
   /** For each partition that this node leads: how long its oldest intent has lasted, in ms. */
   readonly oldestIntentMs: ReadonlyMap<GroupId, number>;
+  /** For each such partition whose jobs wait for room: which limit they have reached. */
+  readonly lacksOfRoom: readonly string[];
   /** The names of nodes that are rejected because their data is an older copy. */
   readonly oldCopies: readonly string[];
   /** Groups of which another node has other data, although both have acknowledged it. */
@@ -197,6 +200,11 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
     poll: ({ full }) => (full === 'memory' ? fullText(full) : undefined),
     fix: 'take tuples that are no longer needed, or raise --memory-bytes (if only one partition is full, give its tag a key so that it can split)',
     needsNodes: true,
+  },
+  JOBS_BLOCKED: {
+    poll: ({ lacksOfRoom: [first] }) =>
+      first && `jobs wait for room for their results or steps: ${first}`,
+    fix: 'raise the limit that the message names, or take tuples; nothing is lost, and the jobs continue by themselves',
   },
   // The leader of the cluster map raises it.
   NO_ROOM: {

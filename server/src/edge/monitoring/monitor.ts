@@ -356,6 +356,7 @@ export class Monitor {
           host.leaderStats(partition)?.oldestIntentMs ?? 0,
         ]),
       ),
+      lacksOfRoom: states.flatMap(({ partition }) => host.leaderStats(partition)?.lackOfRoom ?? []),
       tainted: states
         .filter(({ isTainted, isStopped }) => isTainted && !isStopped)
         .map(({ partition }) => partition),

@@ -41,6 +41,7 @@ export interface Watermark {
 }
 
 interface LogIdentity {
+  readonly format: number;
   readonly salt: number;
   /** Undefined if it cannot be read. */
   readonly watermark: Watermark | undefined;
@@ -66,9 +67,9 @@ export async function readIdentity(disk: Disk): Promise<LogIdentity | undefined>
   if (view.getUint32(identityBytes - 4, true) !== crc) throw damaged('its identity is unreadable');
   if (view.getUint32(0, true) !== identityMagic)
     throw damaged('its identity file has other content');
-  checkFormat('log', view.getUint32(4, true), identityName);
-  const salt = view.getUint32(8, true);
-  return { salt, watermark: decodeWatermark(bytes.subarray(watermarkOffset), salt) };
+  const [format, salt] = [view.getUint32(4, true), view.getUint32(8, true)];
+  checkFormat('log', format, identityName);
+  return { format, salt, watermark: decodeWatermark(bytes.subarray(watermarkOffset), salt) };
 }
 
 export async function hasIdentity(disk: Disk): Promise<boolean> {
@@ -85,6 +86,8 @@ export async function openIdentity(
 ): Promise<LogIdentity> {
   const known = await readIdentity(disk);
   if (known !== undefined) {
+    // The version that has written the log cannot read what this one adds, and must refuse the folder from now on.
+    if (known.format < dataFormat) await writeIdentity(disk, known.salt, known.watermark);
     // The first start may have ended before the name of the file was on disk.
     await disk.syncFolder(logFolder);
     return known;
@@ -92,12 +95,16 @@ export async function openIdentity(
   // If there are segments but no identity, the identity was lost. This is not a new log.
   if (await hasSegments(disk))
     throw new LogDamaged('it has segments but no identity', { file: logFolder, offset: 0 });
-  const identity = { salt: random.uint32(), watermark: unused };
+  const identity = { format: dataFormat, salt: random.uint32(), watermark: unused };
   await writeIdentity(disk, identity.salt, unused);
   return identity;
 }
 
-async function writeIdentity(disk: Disk, salt: number, watermark: Watermark): Promise<void> {
+async function writeIdentity(
+  disk: Disk,
+  salt: number,
+  watermark: Watermark | undefined,
+): Promise<void> {
   await disk.makeFolder(logFolder);
   await disk.syncFolder('');
   const bytes = new Uint8Array(watermarkOffset + watermarkPageBytes);
@@ -106,7 +113,7 @@ async function writeIdentity(disk: Disk, salt: number, watermark: Watermark): Pr
   view.setUint32(4, dataFormat, true);
   view.setUint32(8, salt, true);
   view.setUint32(identityBytes - 4, checksum(bytes.subarray(0, identityBytes - 4), 0), true);
-  bytes.set(encodeWatermark(watermark, salt), watermarkOffset);
+  if (watermark !== undefined) bytes.set(encodeWatermark(watermark, salt), watermarkOffset);
   await removeIfThere(disk, newIdentityName);
   const file: DiskFile = await disk.create(newIdentityName);
   await file.write(0, bytes);

@@ -45,13 +45,8 @@ export class Budgets {
     const budget = this.budgetBytes(space);
     const held = budget === Number.POSITIVE_INFINITY ? 0 : ports.heldFor(space);
     if (held < budget) return undefined;
-    const full = `the node holds ${held} bytes of results, steps and failures for the space, limit`;
-    const fix = 'or raise the quota with `tuplet space set NAME --max-bytes NUMBER`';
-    if (held >= workShare * budget && hasStep(change)) {
-      const message = `${full} ${workShare * budget}; finish or remove jobs that have steps, ${fix}`;
-      return { reason: 'SPACE_FULL', message };
-    }
-    if (operation?.kind !== 'session') return undefined;
+    const rejection = hasStep(change) ? this.rejectionOfSteps(space) : undefined;
+    if (rejection !== undefined || operation?.kind !== 'session') return rejection;
     // A session frees its results only after its oldest operation is answered. So that operation
     // must not be rejected because of them, nor because of its results in other partitions, which
     // learn of the new low watermark later.
@@ -61,8 +56,18 @@ export class Budgets {
     // Only results count here, because no session can free the steps and failures of other jobs.
     const here = state.sessions.heldFor(space);
     if (held - own < budget || here - own < this.shareBytes(space)) return undefined;
-    const message = `${full} ${budget}; send fewer changes at a time, close idle clients, ${fix}`;
+    const message = overBudget(held, budget, 'send fewer changes at a time, close idle clients');
     return { reason: 'SESSION_BUSY', message };
+  }
+
+  /** Returns why the jobs of a space can store no more steps, or undefined. */
+  rejectionOfSteps(space: SpaceId): RequestRejection | undefined {
+    const [held, max] = [this.#context.ports.heldFor(space), workShare * this.budgetBytes(space)];
+    if (held < max) return undefined;
+    return {
+      reason: 'SPACE_FULL',
+      message: overBudget(held, max, 'finish or remove jobs that have steps'),
+    };
   }
 
   /**
@@ -110,6 +115,10 @@ export class Budgets {
 export function budgetOf(quotas: SpaceQuotas | undefined): number {
   const bytesMax = quotas?.bytesMax ?? 0;
   return bytesMax === 0 ? Number.POSITIVE_INFINITY : Math.max(budgetBytesMin, bytesMax);
+}
+
+function overBudget(held: number, max: number, fix: string): string {
+  return `the node holds ${held} bytes of results, steps and failures for the space, limit ${max}; ${fix}, or raise the quota with \`tuplet space set NAME --max-bytes NUMBER\``;
 }
 
 function hasStep(change: Change): boolean {

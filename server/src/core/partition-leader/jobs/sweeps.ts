@@ -11,6 +11,7 @@ import type { Answer, Sweep as SweepMessage } from '../../../schema/gen/coordina
 import type { Intent } from '../../../schema/gen/log.ts';
 import { namesTupleState } from '../../../schema/gen/results.ts';
 import { firstJobs, isSelectable } from '../../partition/jobs/cancel.ts';
+import { totalsOf } from '../../partition/jobs/change-counts.ts';
 import { noRow, type Row, stateNumbers } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import {
@@ -195,7 +196,7 @@ export class Sweeps implements RowObserver {
   /** Logs one entry, for tuples that it removes from the end of the list. */
   #propose(sweep: Sweep, ids: TupleId[]): void {
     const { state, limits, budgets } = this.#context;
-    const { selection, change: wanted } = sweep.message;
+    const { selection, request, change: wanted } = sweep.message;
     const change =
       wanted.kind === 'cancel'
         ? { ...wanted, reason: budgets.fittingReason(selection.space, wanted.reason) }
@@ -204,28 +205,31 @@ export class Sweeps implements RowObserver {
     const tuples = firstJobs(state, next, selection);
     ids.length -= tuples.length;
     sweep.proposed += 1;
-    this.#context.propose({ kind: 'change-jobs', selection, tuples, change }, (outcome) => {
-      sweep.applied += 1;
-      const {
-        tuples: changed = [],
-        unreached = [],
-        count = 0,
-      } = outcome.kind === 'changed' ? outcome : {};
-      for (const id of changed) sweep.done.add(id);
-      // Report it at once, because a split can end this leadership before the sweep ends.
-      if (count > 0)
-        this.#context.answer(sweep.from, sweep.message.call, { kind: 'counted', count });
-      for (const id of unreached) {
-        const intent = state.intents.protectorOf(state.tuples.rowOf(id));
-        this.#awaitIntents(sweep, intent ? [intent] : [], id);
-      }
-      // A job that was completed before this entry may have written its next stage. A job that is still
-      // returning to the space needs another entry.
-      const hasEscaped = (id: TupleId): boolean =>
-        !sweep.done.has(id) && (state.tuples.rowOf(id) === noRow || state.returns.count > 0);
-      if (Number.isFinite(sweep.answerAt) && (unreached.length > 0 || tuples.some(hasEscaped)))
-        sweep.answerAt = undefined;
-    });
+    this.#context.propose(
+      { kind: 'change-jobs', selection, tuples, change, request },
+      (outcome) => {
+        sweep.applied += 1;
+        const {
+          tuples: changed = [],
+          unreached = [],
+          count = 0,
+        } = outcome.kind === 'changed' ? outcome : {};
+        for (const id of changed) sweep.done.add(id);
+        // Report it at once, because a split can end this leadership before the sweep ends.
+        if (count > 0)
+          this.#context.answer(sweep.from, sweep.message.call, { kind: 'counted', count });
+        for (const id of unreached) {
+          const intent = state.intents.protectorOf(state.tuples.rowOf(id));
+          this.#awaitIntents(sweep, intent ? [intent] : [], id);
+        }
+        // A job that was completed before this entry may have written its next stage. A job that is still
+        // returning to the space needs another entry.
+        const hasEscaped = (id: TupleId): boolean =>
+          !sweep.done.has(id) && (state.tuples.rowOf(id) === noRow || state.returns.count > 0);
+        if (Number.isFinite(sweep.answerAt) && (unreached.length > 0 || tuples.some(hasEscaped)))
+          sweep.answerAt = undefined;
+      },
+    );
   }
 
   /** T4: waits for the intents that could change the matches, because their transactions may have committed. */
@@ -244,8 +248,10 @@ export class Sweeps implements RowObserver {
   }
 
   #answer(sweep: Sweep): void {
-    const { ports } = this.#context;
+    const { ports, state } = this.#context;
     const { from, message } = sweep;
+    for (const [totalOf, count] of message.request ? totalsOf(state, message.request) : [])
+      if (count > 0) this.#context.answer(from, message.call, { kind: 'counted', count, totalOf });
     sweep.answerAt = Number.POSITIVE_INFINITY;
     // An outdated leader may have found too few jobs (L2).
     const answer = (): void =>

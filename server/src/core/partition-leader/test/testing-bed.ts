@@ -16,6 +16,7 @@ import {
 } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import { CallMemory, type CallUse } from '../../../base/call-memory.ts';
+import { dataFormat } from '../../../base/format-error.ts';
 import {
   idIn,
   type LogIndex,
@@ -153,7 +154,7 @@ export class TestingPartition {
     const lead = {
       level: this.map.level,
       timestampMs: this.timestampMs,
-      command: { kind: 'lead' },
+      command: { kind: 'lead', format: dataFormat },
     } satisfies Entry;
     this.#apply((this.state.appliedIndex + 1) as LogIndex, lead);
     leader.serve();

@@ -140,6 +140,12 @@ class Planner {
             limits.entryWorkMax,
           ),
         };
+      const isAmbiguous = action.kind === 'update' && this.#hasSeveralMatches(plan, action);
+      if (isAmbiguous && !isForRead)
+        return {
+          kind: 'veto',
+          rejection: { ...rejected('several-match'), position: each.position },
+        };
       const obstacle = change === undefined ? this.#noMatch(each, changes, plan) : plan.add(change);
       // The commit will report that. The read depends on whether it can happen.
       if (obstacle !== undefined && !isForRead) return obstacle;
@@ -220,7 +226,8 @@ class Planner {
   ): PartChange | undefined | 'searches' {
     const { template } = action;
     const { tuples, appliedIndex } = this.#context.state;
-    const candidates = this.#candidates.get(template) ?? this.#search(plan, template, 1);
+    const wanted = action.kind === 'update' ? 2 : 1;
+    const candidates = this.#candidates.get(template) ?? this.#search(plan, template, wanted);
     if (candidates === undefined) return 'searches';
     const rows = candidates.tuples.map((id) => tuples.rowOf(id));
     this.#context.comparisons.add(rows.length * rowBytes);
@@ -248,6 +255,18 @@ class Planner {
     if (own !== undefined)
       return own.tuple ? { ...change, target: own.tuple } : { ...change, addedBy: own.position };
     return claimed === undefined ? undefined : { ...change, target: tuples.idOf(claimed) };
+  }
+
+  /** Semantics 3.12. Call it after `#withTarget`, which has searched for two matches of an update. */
+  #hasSeveralMatches(plan: Plan, { template }: UpdateAction): boolean {
+    const { state, allMatcher } = this.#context;
+    if (allMatcher.findsByKey({ space: this.#planning.space, template })) return false;
+    const rows = this.#candidates.get(template)?.tuples.map((id) => state.tuples.rowOf(id)) ?? [];
+    const unchanged = rows.filter(
+      (row) => !plan.draftOf(row)?.contents && plan.matches(row, template),
+    );
+    const changed = plan.drafts.filter((draft) => draft.contents && plan.matches(draft, template));
+    return unchanged.length + changed.length > 1;
   }
 
   /** Undefined if the search needs more turns. The whole plan then begins again. */

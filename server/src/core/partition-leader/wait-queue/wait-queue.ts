@@ -319,6 +319,12 @@ export class WaitQueue {
     return lane === undefined || this.#due.get(space).has(lane) ? undefined : lane.head;
   }
 
+  /** Whether a waiter matches a tuple that is about to be written. An idle worker does not count: it waits for new work. */
+  needs(space: SpaceId, bytes: Uint8Array): boolean {
+    const isWaiter = ({ query }: Lane): boolean => query.claim === undefined;
+    return this.#index.first(space, bytes, offsets.scan(bytes), isWaiter) !== undefined;
+  }
+
   /** The first waiter that a tuple can serve, now or when it is released. */
   nextFor(row: Row): Waiter | undefined {
     const bytes = this.#bytesOf(row);

@@ -15,11 +15,12 @@ import {
   type Value,
 } from '@tuplet/proto';
 import type { LogIndex, SpaceId } from '../../../base/ids.ts';
-import type { StateLimits } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
 import type { Definition, Limit } from '../../../schema/gen/log.ts';
 import type { DefinitionItem, TakesUntil } from '../../../schema/gen/snapshot.ts';
+import { skipsRate } from '../jobs/job.ts';
 import type { JobCounter, JobParts } from '../jobs/job-parts.ts';
+import { isReplayOf27 } from '../jobs/job-parts.ts';
 import type { FieldMask } from '../store/field-mask.ts';
 import type { Row } from '../store/rows.ts';
 import type { ContentObserver } from '../store/tuple-store.ts';
@@ -35,7 +36,7 @@ import { type KeyParts, UniqueKeys } from './unique-keys.ts';
  */
 export const definitionsBytesMax = 262_144;
 
-type DefinitionParts = KeyParts & { readonly limits: StateLimits };
+type DefinitionParts = KeyParts & Pick<JobParts, 'limits' | 'format'>;
 
 /** The parts of a partition's state that a change by key needs. It can replace a job. */
 export interface GridParts extends JobParts, KeyParts {
@@ -241,7 +242,9 @@ export class Definitions implements ContentObserver, JobCounter {
     change: (takes: readonly TakesUntil[], rate: Limit) => readonly TakesUntil[],
   ): void {
     const defined = this.ofRow(row);
-    if (defined === undefined || this.#state.jobs.of(row).isResuming) return;
+    const job = this.#state.jobs.of(row);
+    if (defined === undefined || (isReplayOf27(this.#state) ? job.isResuming : skipsRate(job)))
+      return;
     const { takes, definition, hashKey } = defined;
     const { total, perKey, key } = definition;
     if (total.max > 0) takes.set(allKeys, change(takes.get(allKeys), total));

@@ -23,7 +23,11 @@ import type { NewTuple, StoredRejection } from '../../../schema/gen/log.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import { rejected } from '../../../schema/rejections.ts';
 import { cannotBeUndone } from '../jobs/job.ts';
+import { stepsWithInput } from '../jobs/job-input.ts';
 import { currentJob, isCancellable } from '../jobs/job-life.ts';
+import { isReplayOf27 } from '../jobs/job-parts.ts';
+import { jobWork } from '../jobs/job-work.ts';
+import { roomBytes } from '../jobs/steps.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import type { Defined, GridParts } from './definition-table.ts';
 import type { UniqueKeys } from './unique-keys.ts';
@@ -106,11 +110,15 @@ export function keyOfTuple(
   return bytes === undefined ? lacksKey(defined, tuple) : { defined, keys: defined.keys, bytes };
 }
 
-/** Returns why plain writes of these tuples would break their definitions, or undefined. */
+/**
+ * Returns why plain writes of these tuples would break their definitions, or undefined. Adds the ending jobs whose keys
+ * they have to `leaving`, by the bytes of the new tuple.
+ */
 export function writeBlocker(
   state: GridParts,
   space: SpaceId,
   tuples: readonly NewTuple[],
+  leaving: Map<Uint8Array, Row>,
 ): StoredRejection | Busy | undefined {
   if (!state.definitions.hasSpace(space)) return undefined;
   const { rows } = state.tuples;
@@ -127,7 +135,13 @@ export function writeBlocker(
     if (job.ending !== undefined && cannotBeUndone(job) && tuples.length === 1)
       return keyStuck(key, bytes);
     // Its take may have returned already, and then the receipt is on its way.
-    if (!rows.isPresent(row) || isLeaving(state, row)) return { busy: state.tuples.idOf(row) };
+    if (!rows.isPresent(row)) return { busy: state.tuples.idOf(row) };
+    if (isLeaving(state, row) && !cannotBeUndone(job)) {
+      const obstacle = successorBlocker(state, row, bytes, leaving);
+      if (obstacle !== undefined) return obstacle;
+      leaving.set(bytes, row);
+      continue;
+    }
     // Programs ignore KEY_EXISTS to skip a duplicate. With a batch, they would lose its other tuples.
     const cause = tuples.length > 1 ? 'batch-key-exists' : 'key-exists';
     return keyExists(key, bytes, rows.state(row), cause);
@@ -135,10 +149,25 @@ export function writeBlocker(
   return undefined;
 }
 
-/**
- * Whether a job is ending, and will free its key. A write or a put of that key must wait: it is no duplicate, and
- * would be removed with the old job.
- */
+/** Returns why a tuple cannot follow the ending job with its key now, besides those of the same write. */
+function successorBlocker(
+  state: GridParts,
+  row: Row,
+  bytes: Uint8Array,
+  others: ReadonlyMap<Uint8Array, Row>,
+): StoredRejection | Busy | undefined {
+  const { tuples, intents, jobs, limits } = state;
+  if (intents.protectorOf(row) !== undefined || isReplayOf27(state))
+    return { busy: tuples.idOf(row) };
+  const work = others
+    .values()
+    .reduce((sum, each) => sum + jobWork(state, each), jobWork(state, row));
+  if (work > limits.entryWorkMax) return rejected('too-much-work', work, limits.entryWorkMax);
+  const steps = stepsWithInput(jobs.of(row), tuples.bytesOf(row), true);
+  return roomBytes(bytes.length, steps) < 0 ? rejected('job-too-large') : undefined;
+}
+
+/** Whether a job is ending, and will free its key. A write or a put of that key is no duplicate, but its successor. */
 export function isLeaving(state: GridParts, row: Row): boolean {
   return !isCancellable(currentJob(state, row)) && state.tuples.rows.state(row) !== 'dead';
 }
@@ -146,6 +175,11 @@ export function isLeaving(state: GridParts, row: Row): boolean {
 /** Rejects a tuple, because the job with its key would keep it from running. */
 export function keyStuck({ defined }: UniqueKey, tuple: Uint8Array): StoredRejection {
   return rejected('key-stuck', ...tagAndKeyTexts(defined, tuple));
+}
+
+/** Rejects a debounced put, because it would drop a dead run that may hold something. */
+export function keyDead({ defined }: UniqueKey, tuple: Uint8Array): StoredRejection {
+  return rejected('key-dead', ...tagAndKeyTexts(defined, tuple));
 }
 
 /** Rejects a tuple, because an earlier one of its call has its key. */

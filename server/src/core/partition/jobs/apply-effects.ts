@@ -3,22 +3,28 @@ import { equalBytes } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { AttemptId, Effect, NewTuple } from '../../../schema/gen/log.ts';
+import type { WrittenTuple } from '../../../schema/gen/results.ts';
 import { serverReason } from '../../../schema/job-reasons.ts';
-import { endOf } from '../store/deadlines.ts';
+import { dueAt } from '../events/event-codec.ts';
+import { endOf, finite } from '../store/deadlines.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import { dateTuple, revealTuple, writeTuple } from '../tuples/write.ts';
 import { copyJob, timed } from './copies.ts';
+import { fieldChangeOf } from './job-input.ts';
 import {
+  announceEnd,
   beginNextRun,
   cancelJob,
   commitStep,
   completeJob,
+  currentJob,
   debounceJob,
   deleteTuple,
   finishClaim,
   interruptJob,
   keepOrigin,
-  reconsiderSleep,
+  outcomeOf,
+  reconsiderStep,
   reconsiderWait,
   startOver,
   takeTuple,
@@ -61,6 +67,19 @@ export function carryOut(state: JobParts, space: SpaceId, effect: Effect): Row {
   return row;
 }
 
+/** Semantics 15.14: writes a tuple with the key of an ending job. */
+export function writeSuccessor(
+  state: JobParts,
+  space: SpaceId,
+  row: Row,
+  contents: NewTuple,
+): WrittenTuple {
+  const { rows } = state.tuples;
+  const id = state.tuples.idOf(row);
+  change(state, space, { kind: 'debounce', tuple: id, contents, succeeds: true });
+  return { id, revision: rows.revision(row), leaseEndMs: finite(rows.leaseEndMs(row)) };
+}
+
 function change(state: JobParts, space: SpaceId, effect: Effect): Row {
   const { kind, tuple, contents, step, cancels } = effect;
   if (kind === 'insert' && contents !== undefined) {
@@ -87,8 +106,10 @@ function change(state: JobParts, space: SpaceId, effect: Effect): Row {
 function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple): void {
   const { tuples, timestampMs, revision } = state;
   const { rows } = tuples;
-  const { kind, completes, delayMsMax, removesLease } = effect;
+  const { kind, completes, delayMsMax, removesLease, succeeds } = effect;
   const old = tuples.kept(row);
+  // Semantics 15.14: streams see one job end and another one begin, although a worker may still have to undo the first.
+  if (succeeds) announceEnd(state, row, outcomeOf(currentJob(state, row).ending));
   if (completes) finishClaim(state, row);
   // Until its receipt arrives, a claimed tuple counts towards the load of its session.
   const { session, sequence } = state.jobs.of(row).claim ?? {};
@@ -104,13 +125,22 @@ function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple):
   });
   const dueMs = timestampMs + (contents.delayMs ?? 0);
   const { bytes } = contents;
-  if (!equalBytes(old.bytes, 0, old.bytes.length, bytes, 0, bytes.length))
-    reconsiderSleep(state, row, kind === 'debounce');
+  if (
+    state.jobs.of(row).wait &&
+    !equalBytes(old.bytes, 0, old.bytes.length, bytes, 0, bytes.length)
+  )
+    reconsiderStep(
+      state,
+      row,
+      kind === 'debounce' ? 'debounced' : fieldChangeOf(state, row, old.bytes, bytes),
+    );
   const { restart } = state.jobs.of(row);
   if (completes && restart && kind !== 'debounce') beginNextRun(state, row, restart);
   else if (completes || (kind === 'rewrite' && !rows.isClaimed(row))) startOver(state, row, dueMs);
   else if (kind === 'debounce') debounceJob(state, row, old.bytes, dueMs, delayMsMax);
   else reconsiderWait(state, row);
   keepOrigin(state, old.id, contents);
-  state.eventLog.add('replaced', state, row, old);
+  if (succeeds)
+    state.eventLog.add('written', state, row, contents.delayMs ? dueAt(dueMs) : undefined);
+  else state.eventLog.add('replaced', state, row, old);
 }

@@ -15,6 +15,8 @@ import type { JobTable } from './job-table.ts';
 import type { WaitTable } from './wait-table.ts';
 
 export interface JobParts extends TupleParts {
+  /** The data format whose rules apply to the present entry. A log of format 27 must lead to the state that it has led to. */
+  readonly format: number;
   readonly limits: StateLimits;
   readonly jobs: JobTable;
   readonly intents: Intents;
@@ -25,6 +27,11 @@ export interface JobParts extends TupleParts {
   readonly outbox: Outbox;
   readonly dropped: DroppedSpaceIds;
   readonly definitions: JobCounter & { ofRow(row: Row): JobDefinition | undefined };
+}
+
+/** Whether the present entry was written by 1.0.0-rc.2, and is replayed. */
+export function isReplayOf27({ format }: Pick<JobParts, 'format'>): boolean {
+  return format === 27;
 }
 
 /** Counts takes towards the rate limits of their tags, and notices which tags hold jobs. */

@@ -40,6 +40,7 @@ export class JobTable {
   readonly #claims = new NumberMap<Set<Row>>();
   readonly #claimed = new Set<Row>();
   readonly #dueWaits = new Set<Row>();
+  readonly #withoutRoom = new Map<SpaceId, Set<Row>>();
   /** The tuples that each schedule has written, by its space and name. */
   readonly #scheduled = new Map<string, Set<Row>>();
   #traceCount = 0;
@@ -111,6 +112,11 @@ export class JobTable {
     return this.#dueWaits;
   }
 
+  /** The jobs that wait for room, by their spaces. */
+  get withoutRoom(): ReadonlyMap<SpaceId, ReadonlySet<Row>> {
+    return this.#withoutRoom;
+  }
+
   /** The rows that a schedule has written, in no particular order. */
   scheduledBy(space: SpaceId, schedule: string): Iterable<Row> {
     return this.#scheduled.get(`${space}/${schedule}`) ?? noRows;
@@ -136,6 +142,7 @@ export class JobTable {
     if (mayNeedCleanup(job)) this.#rows.setOutlastsLease(row, true);
     if (job.claim !== undefined) this.#claimed.add(row);
     if (job.wait?.name && (job.wait.isWoken || job.wait.hasTimedOut)) this.#dueWaits.add(row);
+    if (job.lacks !== undefined) addTo(this.#withoutRoom, this.#rows.space(row), row);
     if (schedule !== undefined) addTo(this.#scheduled, this.#keyOf(row, schedule), row);
     if (session !== 0) addTo(this.#claims, session, row);
   }
@@ -150,6 +157,7 @@ export class JobTable {
     if (mayNeedCleanup(job)) this.#rows.setOutlastsLease(row, false);
     this.#claimed.delete(row);
     if (job.wait !== undefined) this.#dueWaits.delete(row);
+    if (job.lacks !== undefined) removeFrom(this.#withoutRoom, this.#rows.space(row), row);
     if (schedule !== undefined) removeFrom(this.#scheduled, this.#keyOf(row, schedule), row);
     if (session !== 0) removeFrom(this.#claims, session, row);
   }
@@ -199,6 +207,7 @@ export class JobTable {
       const sleeps = job.wait !== undefined && partitions.length === 0;
       assert(!sleeps || state === 'delayed', 'a job that sleeps must be delayed');
       assert(!isRunning || (state !== 'delayed' && state !== 'dead'), 'a wait ends with its claim');
+      assert(job.lacks === undefined || state === 'delayed', 'a job without room must be delayed');
       if (session === 0) continue;
       claims += 1;
       assert(this.#claims.get(session)?.has(row) === true, 'a session must list its claims');

@@ -1,6 +1,13 @@
 /** What a partition knows about the work on a tuple. Only job-life.ts decides how it changes. */
 import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
-import type { ClaimLoss, ClaimOptions, EndingCause, Step, Wait } from '../../../schema/gen/log.ts';
+import type {
+  ClaimLoss,
+  ClaimOptions,
+  EndingCause,
+  Room,
+  Step,
+  Wait,
+} from '../../../schema/gen/log.ts';
 import type { Attempt } from '../../../schema/gen/results.ts';
 import type { RedrivenWait, Restart, SnapshotJob } from '../../../schema/gen/snapshot.ts';
 
@@ -17,8 +24,10 @@ export interface Job {
   readonly steps: readonly Step[];
   /** What the job waits for. The wait of a transaction lasts through the next claim, so that it keeps its place. */
   readonly wait: Wait | undefined;
-  /** The wait that a redrive has ended, until the handler begins the next one. */
+  /** The wait that its handler must begin again, after a redrive, a change of its fields or a restore. */
   readonly redrivenWait: RedrivenWait | undefined;
+  /** The room that it is delayed for (semantics 10.4). */
+  readonly lacks: Room | undefined;
   /** Whether its claim, or its next one, continues after a wait. A rate does not count that (semantics 7.9). */
   readonly isResuming: boolean;
   /** Set if the work must not continue. Nothing undoes that. */
@@ -82,6 +91,7 @@ export const noJob: Job = {
   steps: [],
   wait: undefined,
   redrivenWait: undefined,
+  lacks: undefined,
   isResuming: false,
   ending: undefined,
   restart: undefined,
@@ -111,11 +121,16 @@ export function runsAgain({ restart }: Job): boolean {
   return restart !== undefined && restart.cancels === undefined;
 }
 
+/** Semantics 7.9: whether the next claim of a job begins no work, so that it neither counts for a rate nor waits for it. */
+export function skipsRate({ isResuming, ending }: Job): boolean {
+  return isResuming || ending !== undefined;
+}
+
 /** Whether a job says nothing that `noJob` does not say. */
 export function isEmpty(job: Job): boolean {
   const { claim, rules, failures, attempts, steps, wait, ending, restart, origin } = job;
   if (failures.reasons.length + attempts.length + steps.length > 0) return false;
-  if (job.isResuming || job.redrivenWait !== undefined) return false;
+  if (job.isResuming || (job.redrivenWait ?? job.lacks) !== undefined) return false;
   const others = claim ?? rules.canEnd ?? rules.deadlineMs ?? failures.batchMax ?? wait;
   return (others ?? ending ?? restart ?? origin.schedule ?? origin.trace) === undefined;
 }
@@ -143,6 +158,7 @@ export function savedJob(tuple: TupleId, job: Job): SnapshotJob {
     steps: job.steps,
     wait: job.wait,
     redrivenWait: job.redrivenWait,
+    lacks: job.lacks,
     isResuming: job.isResuming || undefined,
     ending,
     restart: job.restart,
@@ -173,6 +189,7 @@ export function loadedJob(saved: SnapshotJob): Job {
     steps: saved.steps.length > 0 ? saved.steps : noJob.steps,
     wait: saved.wait,
     redrivenWait: saved.redrivenWait,
+    lacks: saved.lacks,
     isResuming: saved.isResuming ?? false,
     ending: saved.ending,
     restart: saved.restart,

@@ -12,7 +12,7 @@ import { counterOfRevision, countersMax, type LogIndex, type SpaceId } from '../
 import type { StateLimits } from '../../../base/limits.ts';
 import type { SnapshotJob } from '../../../schema/gen/snapshot.ts';
 import { loadedJob } from '../jobs/job.ts';
-import { endWait, isWaiting, unclaimed } from '../jobs/job-life.ts';
+import { endWait, interruptWait, isWaiting, unclaimed } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { ReadRecord } from '../store/file-references.ts';
 import { noRow } from '../store/rows.ts';
@@ -129,6 +129,9 @@ function restoreJob(state: PartitionState, saved: SnapshotJob): void {
   if (row === noRow) return;
   jobs.set(row, unclaimed(loadedJob(saved)));
   if (!jobs.of(row).wait?.partitions.length) return;
-  endWait(state, row);
-  if (isWaiting(state, row)) tuples.setState(row, 'delayed', timestampMs);
+  if (!isWaiting(state, row)) endWait(state, row);
+  else {
+    interruptWait(state, row);
+    tuples.setState(row, 'delayed', timestampMs);
+  }
 }

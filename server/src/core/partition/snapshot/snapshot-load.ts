@@ -5,6 +5,7 @@
 
 import { malformed, Reader } from '@tuplet/proto';
 import type { FileAddress } from '../../../base/file-address.ts';
+import { dataFormatMin } from '../../../base/format-error.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
@@ -220,6 +221,7 @@ export function readHeader(
   state.changeAttempt = header.changeAttempt ?? 0;
   state.level = header.entryLevel ?? header.level;
   state.snapshotLevel = header.level;
+  state.format = header.format ?? dataFormatMin;
   state.appliedIndex = header.appliedIndex;
   state.timestampMs = header.timestampMs;
   state.tupleCounter = header.tupleCounter;

@@ -13,6 +13,7 @@ import {
   type Value,
 } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
+import { dataFormat } from '../../../base/format-error.ts';
 import {
   idIn,
   type LogIndex,
@@ -93,7 +94,7 @@ export class Driver {
     const outcome = this.state.apply(index, {
       level: this.level,
       timestampMs: this.timestampMs as TimestampMs,
-      command,
+      command: command.kind === 'lead' ? { format: dataFormat, ...command } : command,
     });
     this.state.verify();
     return outcome;

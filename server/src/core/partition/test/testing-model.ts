@@ -226,7 +226,7 @@ export class StateModel {
     const tuple = this.tuples.get(id);
     if (tuple === undefined) throw new Error('no such tuple');
     const { revision, bytes, state, deliveries, failures, writtenAtMs, leaseEndMs } = tuple;
-    const none = { job: undefined, trace: undefined, originalId: undefined, depth: undefined };
+    const none = { job: undefined, trace: undefined, originalId: undefined };
     return { id, revision, bytes, deliveries, writtenAtMs, leaseEndMs, state, failures, ...none };
   }
 

@@ -135,6 +135,7 @@ function prepareEffect(state: GridParts, space: SpaceId, effect: Effect): Effect
     completes,
     step,
     cancels,
+    succeeds: effect.succeeds,
   };
 }
 

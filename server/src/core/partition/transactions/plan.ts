@@ -36,6 +36,7 @@ import {
   changesKey,
   encodeKey,
   isLeaving,
+  keyDead,
   keyExists,
   keyOfTuple,
   keyStuck,
@@ -47,16 +48,18 @@ import {
 } from '../grid/key-checks.ts';
 import { updated } from '../grid/update.ts';
 import { cannotBeUndone } from '../jobs/job.ts';
+import { canBeReplaced, fieldChangeOf, stepOnFields, stepsWithInput } from '../jobs/job-input.ts';
 import {
   canBeTaken,
   claimExists,
   currentJob,
+  hasCancelledRun,
   interruption,
   isCancellable,
   mustFinish,
-  stepsWithInput,
   waitExists,
 } from '../jobs/job-life.ts';
+import { isReplayOf27 } from '../jobs/job-parts.ts';
 import { roomBytes, stepsProblem, withStep } from '../jobs/steps.ts';
 import { noRow, type Row } from '../store/rows.ts';
 
@@ -199,9 +202,8 @@ export class Plan {
     const { jobs, tuples } = this.#state;
     const isReplaced = jobs.of(draft.row).restart !== undefined;
     if (this.#isStuck(draft)) return veto(keyStuck(key, tuple.bytes));
-    // A job has room for only one next run.
     if (draft.cancels !== undefined && exists(draft) && draft.kind !== 'debounce')
-      return isReplaced
+      return isReplaced && isReplayOf27(this.#state)
         ? { kind: 'busy', tuple: tuples.idOf(draft.row) }
         : this.#replace(key, draft, 'debounce', tuple);
     const isOwnJob = draft.completes && draft.kind === 'none';
@@ -209,8 +211,9 @@ export class Plan {
     if (isOwnJob && isReplaced) return undefined;
     if (!exists(draft) || isOwnJob || this.#isForRead)
       return this.#replace(key, draft, 'rewrite', tuple);
+    if (this.#isLeaving(draft)) return this.#succeed(draft, tuple);
     const state = draft.row === noRow ? 'ready' : tuples.rows.state(draft.row);
-    return this.#leaving(draft) ?? veto(keyExists(key, tuple.bytes, state, 'key-exists'));
+    return veto(keyExists(key, tuple.bytes, state, 'key-exists'));
   }
 
   /** Semantics 7.17: a short tuple without a unique key keeps the last fields of the one that it succeeds. */
@@ -251,6 +254,8 @@ export class Plan {
     if (put.tuple.schedule === undefined && this.#isStuck(draft))
       return veto(keyStuck(key, put.tuple.bytes));
     if (put.restarts) {
+      if (put.tuple.schedule === undefined && this.#keepsDeadRun(draft))
+        return veto(keyDead(key, put.tuple.bytes));
       draft.delayMsMax = put.delayMsMax;
       return this.#replace(key, draft, 'debounce', put.tuple);
     }
@@ -262,8 +267,52 @@ export class Plan {
     const leaseMs = put.removesLease ? undefined : (put.tuple.leaseMs ?? earlier?.leaseMs);
     const tuple = earlier ? { ...put.tuple, leaseMs, delayMs: earlier.delayMs } : put.tuple;
     if (put.removesLease) draft.removesLease = true;
-    const obstacle = this.#claimedByOther(draft) ?? this.#leaving(draft);
-    return obstacle ?? this.#replace(key, draft, 'put', tuple);
+    if (this.#isLeaving(draft)) return this.#succeed(draft, tuple);
+    const obstacle = this.#claimedByOther(draft) ?? this.#replace(key, draft, 'put', tuple);
+    return obstacle ?? this.#usedByStep(draft);
+  }
+
+  /** Semantics 15.14: a new job with the key of an ending one starts after that has ended. */
+  #succeed(draft: Draft, tuple: NewTuple): Obstacle | undefined {
+    if (isReplayOf27(this.#state))
+      return { kind: 'busy', tuple: this.#state.tuples.idOf(draft.row) };
+    draft.succeeds = true;
+    return this.#set(draft, 'debounce', tuple);
+  }
+
+  /** Semantics 15.7: whether a job is dead, and a new run cannot replace it. */
+  #keepsDeadRun(draft: Draft): boolean {
+    const { tuples, jobs } = this.#state;
+    if (!this.#changesRun(draft) || tuples.rows.state(draft.row) !== 'dead') return false;
+    return !canBeReplaced(jobs.of(draft.row));
+  }
+
+  /** Semantics 15.6: rejects new contents that the steps of a job may not fit. */
+  #usedByStep(draft: Draft): Obstacle | undefined {
+    const step = this.#changesRun(draft) && stepOnFields(this.#state.jobs.of(draft.row));
+    return step && this.#changesInput(draft) ? veto(rejected('has-steps', step.name)) : undefined;
+  }
+
+  /** Semantics 3.12: rejects an update that may be meant to outlast the lease of its record. */
+  #unsaidLease(draft: Draft): Obstacle | undefined {
+    const { tuples, definitions } = this.#state;
+    const { row, contents, removesLease } = draft;
+    if (!this.#changesRun(draft) || (contents?.leaseMs ?? removesLease) !== undefined)
+      return undefined;
+    const expires =
+      tuples.rows.leaseEndMs(row) < Infinity && definitions.ofRow(row)?.keys !== undefined;
+    return expires && this.#changesInput(draft) ? veto(rejected('has-lease')) : undefined;
+  }
+
+  /** Whether a change reaches the present run of a stored tuple from outside its claim. */
+  #changesRun({ row, kind, completes, step }: Draft): boolean {
+    if (row === noRow || completes || step || strength[kind] > strength.put) return false;
+    return !this.#isForRead && !isReplayOf27(this.#state);
+  }
+
+  #changesInput({ row, contents }: Draft): boolean {
+    const old = this.#state.tuples.bytesOf(row);
+    return fieldChangeOf(this.#state, row, old, contents?.bytes ?? old) === 'input';
   }
 
   /** Semantics 15.14: whether a job is ending, and will be dead because no worker can undo its steps. */
@@ -316,8 +365,22 @@ export class Plan {
       ...(contents ?? { slot: tuples.rows.slot(row), leaseMs: undefined }),
       ...changed,
     };
-    const kind = action.kind === 'update' ? 'put' : 'increment';
-    return this.#claimedByOther(draft) ?? this.#set(draft, kind, next);
+    if (action.kind === 'update')
+      return this.#claimedByOther(draft) ?? this.#update(draft, action, next);
+    return (
+      this.#claimedByOther(draft) ?? this.#set(draft, 'increment', next) ?? this.#usedByStep(draft)
+    );
+  }
+
+  #update(draft: Draft, action: UpdateAction, next: NewTuple): Obstacle | undefined {
+    const { keepsSteps, leaseMs, removesLease } = action;
+    if (removesLease) draft.removesLease = true;
+    const contents = { ...next, leaseMs: removesLease ? undefined : (leaseMs ?? next.leaseMs) };
+    return (
+      this.#set(draft, 'put', contents) ??
+      (keepsSteps ? undefined : this.#usedByStep(draft)) ??
+      (removesLease === false ? undefined : this.#unsaidLease(draft))
+    );
   }
 
   #cancel({ job, reason }: CancelAction, position: number): Obstacle | undefined {
@@ -418,14 +481,14 @@ export class Plan {
     const job = jobs.of(row);
     if (kind !== 'debounce') return job.steps;
     const finishes = tuples.rows.isClaimed(row) || mustFinish(job) || cancels !== undefined;
-    return finishes ? stepsWithInput(job, tuples.bytesOf(row)) : [];
+    const isCancelled = hasCancelledRun(this.#state, job) || cancels !== undefined;
+    return finishes ? stepsWithInput(job, tuples.bytesOf(row), isCancelled) : [];
   }
 
   /** See `isLeaving`. The claim that ends the job can change it. */
-  #leaving({ row, tuple, kind, completes, step }: Draft): Obstacle | undefined {
-    if (tuple === undefined || completes || step !== undefined || this.#isForRead) return undefined;
-    const isUnchanged = strength[kind] <= strength.put;
-    return isUnchanged && isLeaving(this.#state, row) ? { kind: 'busy', tuple } : undefined;
+  #isLeaving({ row, kind, completes, step }: Draft): boolean {
+    if (row === noRow || completes || step !== undefined || this.#isForRead) return false;
+    return strength[kind] <= strength.put && isLeaving(this.#state, row);
   }
 
   #claimedByOther({ row, tuple, completes, step }: Draft): Obstacle | undefined {

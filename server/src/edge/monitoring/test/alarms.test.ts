@@ -14,6 +14,7 @@ const healthy: NodeCondition = {
   withLostTuples: [],
   stopped: [],
   oldestIntentMs: new Map([[1 as GroupId, 3_000]]),
+  lacksOfRoom: [],
   mismatches: [],
   isDiskHung: false,
   full: undefined,
@@ -38,6 +39,7 @@ const causes: Readonly<
 > = {
   QUORUM_LOST: { cutOff: [1 as GroupId, 2 as GroupId] },
   PARTITION_STOPPED: { stopped: [1 as GroupId] },
+  JOBS_BLOCKED: { lacksOfRoom: ['space shop is full'] },
   OLD_INTENT: { oldestIntentMs: new Map([[1 as GroupId, 30_000]]) },
   OLD_COPY: { oldCopies: ['node-3'] },
   DATA_CONFLICT: { contradicted: [1 as GroupId] },

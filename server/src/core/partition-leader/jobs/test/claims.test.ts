@@ -494,26 +494,6 @@ test('on a full node, results and steps fit into a reserve, and those that add n
   t.is(settle(group, third, complete()), undefined);
 });
 
-test('on a full node, results are deeper than their job, and have more room [10.4]', (t) => {
-  const group = newGroup();
-  const session = withSession(group);
-  put(group, newTuple('job', 1), newTuple('job', 2), newTuple('job', 3));
-  group.full = 'memory';
-  const [first, second] = [1, 2].map((sequence) => {
-    claim(group, session, sequence);
-    return claimed(group);
-  }) as [StoredTuple, StoredTuple];
-  const asked = query(job, { claim: options, deeperThan: 0 });
-  group.receive(1, take(group, operation(session, 3), job, { query: asked }));
-  group.settle();
-  const two = complete(newTuple('job', 'a'), newTuple('job', 'b'));
-  settleTogether(group, first, two);
-  const deeper = claimed(group);
-  t.deepEqual([decodeTuple(deeper.bytes), deeper.depth], [['job', 'a'], 1]);
-  group.usedReserveBytes = limits.workReserveBytes;
-  t.deepEqual([settle(group, second, two), settle(group, deeper, two)], ['silent', undefined]);
-});
-
 test('a count finds the jobs of an ended session, although they return in several entries [3.17]', (t) => {
   const group = newGroup(1, { batchTuplesMax: 1 });
   const session = withSession(group);

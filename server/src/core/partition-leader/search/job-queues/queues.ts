@@ -11,6 +11,7 @@ import type { StateLimits } from '../../../../base/limits.ts';
 import { holdsBack, isLimit } from '../../../partition/grid/definition.ts';
 import type { Defined } from '../../../partition/grid/definition-table.ts';
 import { SpaceTagMap } from '../../../partition/grid/space-tag-map.ts';
+import { skipsRate } from '../../../partition/jobs/job.ts';
 import type { ComparisonMeter } from '../../../partition/store/comparison-meter.ts';
 import { noRow, type Row } from '../../../partition/store/rows.ts';
 import type { RowObserver } from '../../../partition/store/tuple-store.ts';
@@ -98,7 +99,7 @@ export class Queues implements RowObserver {
     this.#host = {
       tuples: context.state.tuples,
       columns: this.#columns,
-      isResuming: (row) => context.state.jobs.of(row).isResuming,
+      isResuming: (row) => skipsRate(context.state.jobs.of(row)),
       timestampMs: () => context.ports.timestampMs(),
       refreshAt: (queue, hash, timeMs) => {
         if (timeMs === Number.POSITIVE_INFINITY) return;
@@ -292,6 +293,14 @@ export class Queues implements RowObserver {
       queue.handed.set(tuples.idOf(row), queue.isBuilt ? nowMs : beganMs);
     else if (queue.handed.size > 0) queue.handed.delete(tuples.idOf(row));
     this.#move(queue, row, this.#statusOf(queue, row));
+  }
+
+  /** A job that has become ending no longer waits for a rate. Only a change of its status tells its queue. */
+  interrupted(row: Row): void {
+    const queue = this.queueOf(row);
+    if (queue === undefined || this.#statusOf(queue, row) !== 'ready') return;
+    this.#move(queue, row, 'delayed');
+    this.#move(queue, row, 'ready');
   }
 
   removed(row: Row): void {

@@ -56,7 +56,6 @@ test('a parent does not prepare a part that was routed before its split [6.17]',
     age: 1,
     space: testSpace,
     part,
-    depth: undefined,
     isFirst: false,
   });
   t.like(group.between, [{ to: other, message: { verdict: { kind: 'moved', layout: 1 } } }]);
@@ -113,7 +112,6 @@ test('a parent reports a claim as missing if it can be in a child [6.17]', (t) =
     age: 1,
     space: testSpace,
     part,
-    depth: 0,
     isFirst: false,
     layout: 1,
   });

@@ -130,7 +130,6 @@ test('an event is decoded unchanged, whatever its numbers and sizes', async (t) 
           job: due && oldRevision > 0 ? { ...noJob, dueMs: oldRevision } : undefined,
           trace: undefined,
           originalId: undefined,
-          depth: undefined,
         },
         old: old && { revision: oldRevision, bytes: old },
         reason,

@@ -86,16 +86,6 @@ test('a copy keeps the id of its original in snapshots and backups [3.38]', (t) 
   t.is(originalIn(d.state), undefined, 'the row is reused');
 });
 
-test('a job keeps its depth in snapshots [10.4]', (t) => {
-  const d = new Driver();
-  const depthIn = ({ tuples }: PartitionState): unknown => tuples.stored(tuples.oldest(home)).depth;
-  d.commit([writing({ ...tuple('a'), depth: 200 })]);
-  t.is(depthIn(loadState(chunksOf(d.state))), 200);
-  d.delete(d.state.tuples.idOf(d.state.tuples.oldest(home)));
-  d.write('b');
-  t.is(depthIn(d.state), undefined, 'the row is reused');
-});
-
 test('a restored space skips the ids that the original cluster may have used since', (t) => {
   const before = held();
   const d = restored(chunksOf(before.state));

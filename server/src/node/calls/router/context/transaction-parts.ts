@@ -163,7 +163,7 @@ function placeUpdate(
   }
   const { partition, template } = guard;
   const { tupleBytesMax } = space.record.settings;
-  return [{ partition, action: { kind: 'update', template, fields, tupleBytesMax } }];
+  return [{ partition, action: { ...change, template, fields, tupleBytesMax } }];
 }
 
 /** Compiles the template of an increment or an update, which must be pinned. */

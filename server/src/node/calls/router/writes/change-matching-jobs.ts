@@ -22,7 +22,7 @@ export interface SweepPlan {
 /** The same call continues after a split or a merge, because a new one would forget how many jobs it has changed. */
 export class SweepCall extends RepeatableCall {
   readonly query: { readonly space: SpaceId };
-  readonly #sweep: Pick<Sweep, 'selection' | 'change'>;
+  readonly #sweep: Pick<Sweep, 'selection' | 'change' | 'request'>;
   readonly #planAgain: () => SweepPlan | Failure;
   #plan: SweepPlan;
   #round: SweepRound;
@@ -30,13 +30,16 @@ export class SweepCall extends RepeatableCall {
   #hasGap = false;
   /** The layout that the next plan needs. */
   #layout = 0;
+  /** What the leaders have reported for this attempt. A failover can lose a report. */
   #count = 0;
+  /** What each partition has stored for all attempts. */
+  readonly #totals = new Map<PartitionId, number>();
 
   /** `planAgain` uses this node's present map. */
   constructor(
     ports: CallPorts,
     number: CallId,
-    sweep: Pick<Sweep, 'selection' | 'change'>,
+    sweep: Pick<Sweep, 'selection' | 'change' | 'request'>,
     plan: SweepPlan,
     planAgain: () => SweepPlan | Failure,
   ) {
@@ -49,8 +52,13 @@ export class SweepCall extends RepeatableCall {
   }
 
   override receive(message: FromLeader): void {
-    if (message.kind === 'counted') this.#count += message.count;
-    else super.receive(message);
+    if (message.kind !== 'counted') super.receive(message);
+    else if (message.totalOf === undefined) this.#count += message.count;
+    else
+      this.#totals.set(
+        message.totalOf,
+        Math.max(message.count, this.#totals.get(message.totalOf) ?? 0),
+      );
   }
 
   moved(partition: PartitionId, layout: number): boolean {
@@ -69,7 +77,8 @@ export class SweepCall extends RepeatableCall {
   protected override gather(message: FromLeader): Answer | undefined {
     if (message.kind === 'nothing') this.#hasGap = true;
     else if (message.kind !== 'done') return undefined;
-    return { kind: 'counted', count: this.#count };
+    const stored = this.#totals.values().reduce((sum, count) => sum + count, 0);
+    return { kind: 'counted', count: Math.max(this.#count, stored) };
   }
 
   protected override end(answer: Answer): void {

@@ -15,8 +15,12 @@ import { WorkerContext } from '../worker-context.ts';
 function start(count = 1) {
   const calls: { request: Request; answer: (answer: Answer) => void }[] = [];
   const sent: unknown[] = [];
+  const time = { nowMs: 0 };
   const ports = {
-    clock: { monotonicMs: () => 0, after: (_: number, run: () => void) => setImmediate(run) },
+    clock: {
+      monotonicMs: () => time.nowMs,
+      after: (_: number, run: () => void) => setImmediate(run),
+    },
     call: (request: Request, answer: () => void) => calls.push({ request, answer }),
     send: (message: unknown) => sent.push(message),
     wake: () => {},
@@ -56,7 +60,7 @@ function start(count = 1) {
     calls.map(({ request }) =>
       request.kind === 'commit' ? request.transaction.changes.length : 0,
     );
-  return { calls, sent, claims, jobs, settlements, report, complete, sizes };
+  return { calls, sent, time, claims, jobs, settlements, report, complete, sizes };
 }
 
 const tuple = { bytes: Uint8Array.of(7), leaseMs: undefined };
@@ -83,18 +87,21 @@ test('a handler that waits for room for its results uses one slot [14.1]', (t) =
   t.is(jobs.free, 3);
 });
 
-test('jobs without room lend their slots to deeper ones, even if their handlers wait [10.4]', (t) => {
-  const { jobs } = start(4);
-  const block = (): unknown[] => {
-    for (const job of jobs.all()) jobs.setState(job, 'blocked');
-    jobs.busyHandlers = jobs.count;
-    return [jobs.free, jobs.deeperThan(false)];
-  };
-  t.deepEqual([jobs.free, jobs.deeperThan(false)], [0, undefined]);
-  t.deepEqual(block(), [4, 0]);
-  jobs.add([{ tuple: 5, revision: 1, depth: 2 } as Assignment], 5);
-  t.deepEqual([jobs.free, jobs.deeperThan(false)], [3, 0]);
-  t.deepEqual(block(), [4, 2]);
+test('a job without room keeps its slot for 5 s, and then waits without its worker [10.4]', (t) => {
+  const { calls, sent, time, jobs, settlements, complete } = start();
+  const full = { reason: 'SPACE_FULL', message: 'raise the quota' } as const;
+  for (time.nowMs of [0, 4_999, 5_000]) {
+    complete(write);
+    calls.at(-1)?.answer(full);
+    t.is(jobs.free, 3);
+  }
+  settlements.flush();
+  t.like(calls.at(-1)?.request, {
+    items: [{ outcome: { kind: 'release', lacks: { tuples: 0 } } }],
+  });
+  calls.at(-1)?.answer({ kind: 'settled', lost: [] });
+  t.like(sent, [{ error: full }, { error: full }, { error: { reason: 'CLAIM_LOST' } }]);
+  t.is(jobs.free, 4);
 });
 
 test('completions that only write share a commit, and others get their own [15.8]', (t) => {

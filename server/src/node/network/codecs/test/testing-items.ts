@@ -684,7 +684,7 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
   delivered: (prng) => ({ kind: 'delivered', from: partition(prng), number: 1 + prng.uint32() }),
   prepare: (prng) => ({
     ...{ kind: 'prepare', attempt: attempt(prng), age: wide(prng), space: space(prng) },
-    ...{ part: part(prng), depth: Number(flag(prng)), isFirst: flag(prng) },
+    ...{ part: part(prng), hasJob: flag(prng), isFirst: flag(prng) },
   }),
   vote: (prng) => ({
     ...{ kind: 'vote', attempt: attempt(prng), from: partition(prng) },
@@ -701,7 +701,6 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
       { kind: 'veto', rejection: veto(prng) },
       { kind: 'busy', tuple: wide<TupleId>(prng) },
       { kind: 'moved', layout: wide<number>(prng) },
-      { kind: 'depth', depth: prng.below(9) },
     ]),
   }),
   'outcome-query': (prng) => ({

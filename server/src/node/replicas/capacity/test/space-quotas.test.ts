@@ -99,7 +99,7 @@ test('writes on several nodes exceed the rate for about a second, and then keep 
 /** Why a change is rejected in a space that can have 2 tuples, has this many, and was written too fast. */
 function rejectionWith(
   tuples: number,
-  change: Pick<Growth, 'tuples' | 'depth'>,
+  change: Pick<Growth, 'tuples' | 'hasJob' | 'isAwaited'>,
 ): string | undefined {
   const cluster = {
     quotas: new Map([[defaultSpace, { ...none, tuplesMax: 2, writeRateMax: 1 }]]),
@@ -109,22 +109,21 @@ function rejectionWith(
   const options = { cluster, groups: () => [], nowMs: () => 0, peers: undefined };
   const quotas = new Quotas(options as unknown as QuotasOptions);
   quotas.heard(p1, [{ space: defaultSpace, tuples, bytes: 0, writes: 100 }]);
-  const sizes = { bytes: 0, addedBytes: 0, fileBytes: 0 };
+  const sizes = { bytes: 0, addedBytes: 0, fileBytes: 0, stored: [] };
   return quotas.rejectionOf({ space: defaultSpace, writes: 1, ...sizes, ...change })?.reason;
 }
 
 test('the results of work can use twice the quota, and are never too fast [10.10]', (t) => {
-  t.is(rejectionWith(2, { tuples: 2, depth: 0 }), undefined);
-  t.is(rejectionWith(3, { tuples: 2, depth: 0 }), 'SPACE_FULL');
-  t.is(rejectionWith(4, { tuples: 2, depth: 1 }), undefined);
-  t.is(rejectionWith(5, { tuples: 2, depth: 1 }), 'SPACE_FULL');
-  t.is(rejectionWith(0, { tuples: 3, depth: 0 }), 'REQUEST_TOO_LARGE');
-  t.is(rejectionWith(2, { tuples: 1, depth: undefined }), 'SPACE_FULL');
+  t.is(rejectionWith(2, { tuples: 2, hasJob: true }), undefined);
+  t.is(rejectionWith(3, { tuples: 2, hasJob: true }), 'SPACE_FULL');
+  t.is(rejectionWith(3, { tuples: 2, hasJob: false, isAwaited: true }), 'SPACE_FULL');
+  t.is(rejectionWith(0, { tuples: 3, hasJob: true }), 'REQUEST_TOO_LARGE');
+  t.is(rejectionWith(2, { tuples: 1, hasJob: false }), 'SPACE_FULL');
 });
 
 test('a transaction that adds no tuple fits into a space that is full [10.10]', (t) => {
-  t.is(rejectionWith(4, { tuples: 0, depth: 0 }), undefined);
-  t.is(rejectionWith(4, { tuples: 0, depth: undefined }), 'WRITE_RATE');
+  t.is(rejectionWith(4, { tuples: 0, hasJob: true }), undefined);
+  t.is(rejectionWith(4, { tuples: 0, hasJob: false }), 'WRITE_RATE');
 });
 
 test('a space does not look full while one node still reports the tuples from before a split [10.11]', (t) => {
