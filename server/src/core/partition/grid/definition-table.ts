@@ -42,7 +42,6 @@ type DefinitionParts = KeyParts & Pick<JobParts, 'limits' | 'format'>;
 export interface GridParts extends JobParts, KeyParts {
   readonly definitions: Definitions;
   readonly family: { keyCutOf(space: SpaceId, tag: Value): Pick<Definition, 'key'> | undefined };
-  readonly limits: StateLimits;
   revisionAt(index: LogIndex): LogIndex;
 }
 

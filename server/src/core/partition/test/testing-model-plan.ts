@@ -14,7 +14,14 @@ import {
 } from '@tuplet/proto';
 import { unreachable } from '../../../base/assert.ts';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
-import type { Checks, ClaimAction, Effect, Part, PartChange } from '../../../schema/gen/log.ts';
+import type {
+  Checks,
+  ClaimAction,
+  Effect,
+  NewTuple,
+  Part,
+  PartChange,
+} from '../../../schema/gen/log.ts';
 import type { ModelTuple, StateModel } from './testing-model.ts';
 
 /** The tag whose field 1 is a unique key. */
@@ -125,7 +132,7 @@ function addChange(model: StateModel, plan: ModelPlan, change: PartChange): bool
     plan.readTuples.includes(tuple.id) ||
     plan.templates.some((template) => matches(template, tuple.bytes));
   const effect = effectOn(tuple, change, earlier, isRead, model.timestampMs);
-  if (effect === undefined) return false;
+  if (effect === undefined || isRefused(tuple, action, { ...earlier, ...effect })) return false;
   if (earlier !== undefined) Object.assign(earlier, effect);
   else plan.effects.push({ kind: 'none', tuple: tuple.id, contents: undefined, ...effect });
   return true;
@@ -142,23 +149,23 @@ function effectOn(
   const { state, ending, restart, leaseEndMs = Infinity } = tuple;
   const isOwn = earlier?.completes || earlier?.step !== undefined;
   const isBusy = state === 'claimed' && !isOwn;
+  const isLeaving = !isCancellable(tuple) && state !== 'dead' && !isOwn;
   const isStuck = (ending ?? earlier?.cancels) !== undefined && hasSteps(tuple) && !tuple.canEnd;
   if (isStuck && !isOwn && 'tuple' in action) return undefined;
   switch (action.kind) {
     case 'write':
-      if (earlier?.cancels)
-        return restart ? undefined : { kind: 'debounce', contents: action.tuple };
-      if (!earlier?.completes) return undefined;
+      if (earlier?.cancels) return { kind: 'debounce', contents: action.tuple };
+      if (!earlier?.completes) return isLeaving ? successor(action.tuple) : undefined;
       // A debounced put wins over the result of the run.
       return restart ? {} : { kind: 'rewrite', contents: action.tuple };
     case 'put': {
+      if (action.restarts && state === 'dead' && !canBeReplaced(tuple)) return undefined;
       if (action.restarts)
         return { kind: 'debounce', contents: action.tuple, delayMsMax: action.delayMsMax };
       if (isOwn && restart && !isRead) return {};
-      const isLeaving = !isCancellable(tuple) && state !== 'dead' && !isOwn;
-      return isBusy || isLeaving || earlier?.cancels
-        ? undefined
-        : { kind: 'put', contents: action.tuple };
+      if (earlier?.cancels) return undefined;
+      if (isLeaving) return successor(action.tuple);
+      return isBusy ? undefined : { kind: 'put', contents: action.tuple };
     }
     case 'delete':
       return isBusy ? undefined : { kind: 'remove' };
@@ -190,6 +197,32 @@ function effectOn(
     default:
       return unreachable(action);
   }
+}
+
+function successor(contents: NewTuple): Partial<Effect> {
+  return { kind: 'debounce', contents, succeeds: true };
+}
+
+/** Whether new fields would reach a job that has used the old ones, or an update leaves open if a record expires. */
+function isRefused(
+  tuple: ModelTuple,
+  action: PartChange['action'],
+  effect: Partial<Effect>,
+): boolean {
+  const { kind, contents, completes, step } = effect;
+  if ((kind !== 'put' && kind !== 'increment') || completes || step) return false;
+  if (!('template' in action) && action.kind !== 'put') return false;
+  if (Buffer.compare(contents?.bytes ?? tuple.bytes, tuple.bytes) === 0) return false;
+  if (hasSteps(tuple) && !tuple.steps.some(({ name }) => name === inputStep)) return true;
+  return (
+    action.kind === 'update' &&
+    keyIn(tuple.bytes) !== undefined &&
+    (tuple.leaseEndMs ?? Infinity) < Infinity
+  );
+}
+
+export function canBeReplaced(tuple: ModelTuple): boolean {
+  return !hasSteps(tuple) && !(tuple.ending && tuple.canEnd);
 }
 
 function effectOnClaim(

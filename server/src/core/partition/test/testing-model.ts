@@ -62,6 +62,7 @@ import { serverReason } from '../../../schema/job-reasons.ts';
 import type { SpaceEvent } from '../events/event-codec.ts';
 import type { OperationOutcome, Outcome } from '../outcome.ts';
 import {
+  canBeReplaced,
   hasSteps,
   inputStep,
   isBlocked,
@@ -236,7 +237,7 @@ export class StateModel {
     const { claim, dueMs, failures, reasons, failedAtMs, crashes } = tuple;
     // A take that is repeated is not told of a cancel that came after its claim.
     const ending = tuple.ending?.hasBegun ? tuple.ending : undefined;
-    const input = inputOf(tuple);
+    const input = inputsOf(tuple)[0];
     const steps = tuple.steps.filter(({ name }) => name !== inputStep);
     const isResumed = tuple.deliveries > 0 && steps.length > 0;
     if (!isResumed && (failures ?? ending ?? input) === undefined) return this.stored(id);
@@ -468,7 +469,10 @@ export class StateModel {
     } else if (!isCurrent || tuple.state !== 'claimed') return false;
     else if (settlement.kind === 'extend') tuple.dueMs = this.timestampMs + settlement.timeoutMs;
     else if (settlement.kind === 'step') {
-      tuple.steps = [...tuple.steps.filter(({ name }) => name !== settlement.name), settlement];
+      tuple.steps = [
+        ...tuple.steps.filter(({ name }) => name !== settlement.name),
+        marked(tuple, settlement),
+      ];
     } else {
       this.#forgetTake(tuple);
       if (settlement.kind === 'fail') this.#fail(tuple, settlement);
@@ -531,6 +535,7 @@ export class StateModel {
       tuple.revision = this.index;
       tuple.state = 'dead';
       this.#event('dead', tuple.id, { reason });
+      if (tuple.restart && !tuple.restart.cancels && canBeReplaced(tuple)) this.#restart(tuple);
       return;
     }
     if (isOver) tuple.ending ??= { cause: 'failed', reason, hasBegun: false };
@@ -692,7 +697,7 @@ export class StateModel {
     const { kind, contents, step, completes, cancels } = effect;
     const tuple =
       this.tuples.get(effect.tuple as TupleId) ?? this.#add(space, contents as NewTuple);
-    if (step) tuple.steps = [...tuple.steps, step];
+    if (step) tuple.steps = [...tuple.steps, marked(tuple, step)];
     if (completes || kind === 'remove') this.#forgetTake(tuple);
     if (kind === 'insert' && this.timestampMs - tuple.writtenAtMs < 30_000)
       tuple.writtenAtMs = this.timestampMs;
@@ -712,10 +717,17 @@ export class StateModel {
   }
 
   #endJob(tuple: ModelTuple): void {
-    const cause = tuple.ending?.cause ?? 'completed';
     if (tuple.restart) this.#restart(tuple);
-    else if (cause === 'completed' || cause === 'expired') this.#leave(tuple, cause);
-    else this.#leave(tuple, 'cancelled', { outcome: cause === 'cancelled' ? cause : 'failed' });
+    else {
+      this.#announceEnd(tuple);
+      this.tuples.delete(tuple.id);
+    }
+  }
+
+  #announceEnd({ id, ending }: ModelTuple): void {
+    const cause = ending?.cause ?? 'completed';
+    if (cause === 'completed' || cause === 'expired') this.#event(cause, id);
+    else this.#event('cancelled', id, { outcome: cause === 'cancelled' ? cause : 'failed' });
   }
 
   #leave({ id }: ModelTuple, kind: SpaceEvent['kind'], details?: Partial<SpaceEvent>): void {
@@ -723,7 +735,9 @@ export class StateModel {
     this.tuples.delete(id);
   }
 
-  #replace(tuple: ModelTuple, { kind, completes, delayMsMax }: Effect, contents: NewTuple): void {
+  #replace(tuple: ModelTuple, effect: Effect, contents: NewTuple): void {
+    const { kind, completes, delayMsMax, succeeds } = effect;
+    if (succeeds) this.#announceEnd(tuple);
     const old = { revision: tuple.revision, bytes: tuple.bytes };
     const dueMs = this.timestampMs + (contents.delayMs ?? 0);
     tuple.bytes = contents.bytes;
@@ -733,7 +747,8 @@ export class StateModel {
     if (completes && tuple.restart && kind !== 'debounce') this.#beginNextRun(tuple);
     else if (completes) this.#startOver(tuple, dueMs);
     else if (kind === 'debounce') this.#debounce(tuple, old.bytes, dueMs, delayMsMax);
-    this.#event('replaced', tuple.id, { old });
+    if (succeeds) this.#event('written', tuple.id, {}, contents.delayMs ? dueMs : Infinity);
+    else this.#event('replaced', tuple.id, { old });
   }
 
   #debounce(
@@ -748,17 +763,13 @@ export class StateModel {
     const sinceMs =
       delayMsMax === undefined && this.timestampMs > firstMs ? this.timestampMs : firstMs;
     const dueMs = Math.min(wantedMs, sinceMs + (delayMsMax ?? Infinity));
-    if (!isClaimed && !mustFinish(tuple)) {
+    if (tuple.state === 'dead' || (!isClaimed && !mustFinish(tuple))) {
       this.#startOver(tuple, dueMs, sinceMs);
       return;
     }
+    const inputs = inputsOf(tuple);
+    if (inputs.length === 0 || tuple.restart?.cancels) setInputs(tuple, [...inputs, old]);
     tuple.restart = { sinceMs, dueMs };
-    if (inputOf(tuple) === undefined)
-      tuple.steps = [
-        ...tuple.steps,
-        { kind: 'step', name: inputStep, result: undefined, tuples: [old] },
-      ];
-    if (tuple.state === 'dead') this.#forgetFailures(tuple, 0);
   }
 
   #startOver(tuple: ModelTuple, dueMs: number, sinceMs: number = this.timestampMs): void {
@@ -775,8 +786,14 @@ export class StateModel {
   }
 
   #beginNextRun(tuple: ModelTuple): void {
-    const { dueMs = 0, sinceMs, cancels } = tuple.restart ?? {};
-    this.#startOver(tuple, cancels ? 0 : dueMs, sinceMs);
+    const { restart } = tuple;
+    const between = inputsOf(tuple).slice(1);
+    const cancels = between.length > 0 ? serverReason('cancelled') : restart?.cancels;
+    this.#startOver(tuple, cancels ? 0 : (restart?.dueMs ?? 0), restart?.sinceMs);
+    if (between.length > 0) {
+      tuple.restart = restart;
+      setInputs(tuple, between);
+    }
     if (cancels) tuple.ending = { cause: 'cancelled', reason: cancels, hasBegun: false };
   }
 
@@ -1029,11 +1046,16 @@ export class StateModel {
     return leaseMs === undefined ? undefined : ((this.timestampMs + leaseMs) as TimestampMs);
   }
 
-  #event(kind: SpaceEvent['kind'], id: TupleId, details: Partial<SpaceEvent> = {}): void {
+  #event(
+    kind: SpaceEvent['kind'],
+    id: TupleId,
+    details: Partial<SpaceEvent> = {},
+    readyMs?: number,
+  ): void {
     const tuple = this.tuples.get(id);
     if (tuple === undefined) throw new Error('an event is about a tuple');
-    const hasDue = kind === 'written' && tuple.dueMs < Infinity;
-    const dueMs = tuple.dueMs as TimestampMs;
+    const dueMs = (readyMs ?? tuple.dueMs) as TimestampMs;
+    const hasDue = kind === 'written' && dueMs < Infinity;
     const due = { session: undefined, claimedAtMs: undefined, dueMs, reasons: [], steps: [] };
     const previous = this.events.at(-1)?.place;
     const position = previous?.revision === this.index ? previous.position + 1 : 0;
@@ -1068,8 +1090,17 @@ function close({ closed, operations }: ModelSession, sequence: number): void {
 }
 
 /** The tuple that a run began with, if a debounced put has changed it since. */
-function inputOf({ steps }: ModelTuple): Uint8Array | undefined {
-  return steps.find(({ name }) => name === inputStep)?.tuples?.[0];
+function inputsOf({ steps }: ModelTuple): readonly Uint8Array[] {
+  return steps.find(({ name }) => name === inputStep)?.tuples ?? [];
+}
+
+function setInputs(tuple: ModelTuple, tuples: readonly Uint8Array[]): void {
+  const others = tuple.steps.filter(({ name }) => name !== inputStep);
+  tuple.steps = [...others, { kind: 'step', name: inputStep, result: undefined, tuples }];
+}
+
+function marked({ ending }: ModelTuple, step: Step): Step {
+  return ending?.hasBegun ? { ...step, undoes: true } : step;
 }
 
 /** Whether a run must reach its end before its job starts over. */

@@ -647,7 +647,7 @@ test('for quotas, a completion makes room for the tuple that it removes [10.10]'
   claim(group, session, 1);
   const tuple = claimed(group);
   settle(group, tuple, complete(newTuple('out', 1), newTuple('out', 2)));
-  t.like(group.growth, { tuples: 1, bytes: tuple.bytes.length, writes: 2, depth: 0 });
+  t.like(group.growth, { tuples: 1, bytes: tuple.bytes.length, writes: 2, hasJob: true });
 });
 
 test('a take without a claim skips a job with steps, and keeps waiting [5.22]', (t) => {

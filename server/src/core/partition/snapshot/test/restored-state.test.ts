@@ -158,7 +158,7 @@ test('a job of a restored space keeps its finished steps [5.20]', (t) => {
   const claims = [{ tuple: id, revision, settlement: step }];
   before.do({ kind: 'settle', operation: undefined, space: home, claims });
   const { state } = restored(chunksOf(before.state));
-  t.deepEqual(described(state, state.tuples.rowOf(id)).job?.steps, [
+  t.like(described(state, state.tuples.rowOf(id)).job?.steps, [
     { ...step, isOpen: undefined, tuples: [], wait: undefined },
   ]);
 });

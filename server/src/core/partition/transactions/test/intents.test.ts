@@ -85,10 +85,10 @@ test('a job with steps does not expire while a put of a new lease is prepared [5
     completing(d.claim(op(away, 1), id), { kind: 'step', name: 'hold', result: undefined }),
   ]);
   d.end(away);
-  d.prepare(attempt, [putting(record(['k', 1, 1], { leaseMs: 60_000 }))]);
+  d.prepare(attempt, [putting(record(['k', 1, 0], { leaseMs: 60_000 }))]);
   d.do({ kind: 'expire', tuples: [id] }, 1_000);
   d.resolve(attempt, true);
-  t.deepEqual(d.records(), [['k', 1, 1]]);
+  t.is(d.state.tuples.rows.leaseEndMs(d.state.tuples.rowOf(id)), d.timestampMs + 60_000);
   t.is(d.state.jobs.of(d.state.tuples.rowOf(id)).ending, undefined);
 });
 
