@@ -108,7 +108,8 @@ async function runTypeScript({ code, tags }: CodeBlock, server: string): Promise
     writeFileSync(join(folder, 'block.mts'), text);
     writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(settings));
     const tsc = join(repositoryRoot, 'node_modules', '.bin', 'tsc');
-    const built = await execute(tsc, ['-p', folder], server);
+    // The declarations of the libraries take most of the time, so only the first block checks them.
+    const built = await execute(tsc, ['-p', folder, '--skipLibCheck', `${folders > 1}`], server);
     if (built.code !== 0) return built;
     if (tags.includes('run')) writeFileSync(join(folder, 'block.mjs'), text);
     return await execute(process.execPath, [join(folder, 'block.mjs')], server);

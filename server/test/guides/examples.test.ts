@@ -1,13 +1,9 @@
-/**
- * Runs some of the client's examples as processes, which are killed and suspended. The tests in `recipes`
- * run all of them.
- */
+/** Suspends a process of the example `leader`. The tests in `recipes` kill all examples, but suspend none. */
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, connect, t as m, type Timestamp } from '@tuplet/client';
-import test, { type ExecutionContext } from 'ava';
+import test from 'ava';
 import { Example, type RealTimeNode, startRealTimeNode } from '../example.ts';
 
-/** All examples share this node. None of them touches the tuples of another one. */
 let node: RealTimeNode;
 let client: Client;
 
@@ -21,26 +17,8 @@ test.after.always(async () => {
   await node.close();
 });
 
-function start(t: ExecutionContext, name: string, ...args: readonly string[]): Promise<Example> {
-  return Example.start(t, node.url, name, ...args);
-}
-
-test('every number is squared once, even if a worker is killed [3.5, 5.4]', async (t) => {
-  const killed = await start(t, 'worker');
-  const producer = await start(t, 'producer');
-  await killed.printed(/squaring/);
-  await killed.end('SIGKILL');
-  const worker = await start(t, 'worker');
-  t.is(await producer.end(), 0);
-  const squares = Array.from({ length: 10 }, (_, at) => `${at + 1} squared is ${(at + 1) ** 2}`);
-  t.deepEqual(producer.lines, squares);
-  t.is(await worker.end('SIGINT'), 0);
-  const states = ['ready', 'handed', 'claimed', 'delayed', 'waiting', 'dead'] as const;
-  t.is(await client.space('default').count([m.oneOf('square', 'squared'), m.rest], { states }), 0);
-});
-
 test('a new leader takes over from a hanging one, and the published time never runs backwards [5.2, 5.7]', async (t) => {
-  const first = await start(t, 'leader');
+  const first = await Example.start(t, node.url, 'leader');
   await first.printed(/leading/);
   const events = client.space('locks').notify(['time', m.rest], { kinds: ['replaced'] });
   await events.ready;
@@ -57,7 +35,7 @@ test('a new leader takes over from a hanging one, and the published time never r
   };
   await publishedBy(1);
   first.signal('SIGSTOP');
-  const second = await start(t, 'leader');
+  const second = await Example.start(t, node.url, 'leader');
   await second.printed(/leading/);
   first.signal('SIGCONT');
   await first.printed(/no longer the leader/);

@@ -441,7 +441,11 @@ recipe('a program that writes jobs gets their results', {
   before: async ({ start }) => start([], await programOf('job-queue', 'worker')),
   check: async ({ t }, _dead, next) => {
     await next.ended;
-    t.deepEqual(next.lines.slice(-2), ['9 squared is 81', '10 squared is 100']);
+    const numbers = Array.from({ length: 10 }, (_, at) => at + 1);
+    t.deepEqual(
+      next.lines,
+      numbers.map((n) => `${n} squared is ${n * n}`),
+    );
   },
 });
 
