@@ -1,4 +1,5 @@
 /** The suites of tests. `npm run suite` lists them. The folder of a test decides its suite. */
+import { turn, turns } from './turns.mjs';
 
 /** What a suite can need besides Node.js, and a shell command that succeeds if this machine has it. */
 export const probes = {
@@ -28,12 +29,6 @@ const torture = `${node} server/dist/torture/main.js`;
 /** New seeds find more than repeated ones. */
 const newSeed = `--seed ${Math.floor(Date.now() / 1_000)}`;
 
-/** The quick files of the contract. They run on three nodes that split and merge; in the suite `long`, all files do. */
-const churned =
-  'server/dist/test/contract/{batches,errors,extremes,notify,pages,sdk,steps,templates,traces,values,wait-queue}.test.js';
-/** Clusters that change all the time need much CPU, and a starved one loses its links. */
-const churnedPages = 'TEST_SETUP=churning ava --concurrency 1';
-
 /** The steps of a suite are shell commands. They run in order, also after one has failed. */
 export const suites = {
   core: {
@@ -50,13 +45,21 @@ export const suites = {
     steps: [ava('server/dist/src/{node,edge,lifecycle}', 'server/dist/test/transport')],
   },
   contract: {
-    about: 'the SDK for TypeScript, the semantics on three nodes, and pairs of features',
+    about: 'the SDK for TypeScript, the semantics on one node, and pairs of features',
     needs: [],
     steps: [
-      ava('client/dist/src', 'server/dist/test/{sdk,pairs}'),
-      `TEST_SETUP=three-nodes ${ava('server/dist/test/{contract,layout}')} '!${churned}'`,
-      `TEST_SETUP=churning ava '${churned}'`,
-      'TEST_SETUP=one-partition ava server/dist/test/contract/wait-queue.test.js',
+      ava('client/dist/src', 'server/dist/test/{sdk,pairs,layout}'),
+      `TEST_SETUP=one-partition ${ava('server/dist/test/contract')}`,
+      // These tests exist only on a cluster.
+      "TEST_SETUP=three-nodes ava server/dist/test/contract/wait-queue.test.js --match '*failover*'",
+    ],
+  },
+  repeats: {
+    about: 'some tests of the contract, conformance or the guides on another layout, in turns',
+    needs: ['OpenSSL', 'Python', 'Maven'],
+    steps: [
+      `echo 'Turn ${turn} of 0 to ${turns.length - 1}. To replay it: TEST_TURN=${turn} npm run suite repeats'`,
+      turns[turn],
     ],
   },
   queries: {
@@ -78,10 +81,7 @@ export const suites = {
   guides: {
     about: 'the programs in the documentation, and the examples',
     needs: ['OpenSSL'],
-    steps: [
-      ava('server/dist/test/{guides,recipes,documents}'),
-      `${churnedPages} server/dist/test/guides/{examples,fragments}.test.js`,
-    ],
+    steps: [ava('server/dist/test/{guides,recipes,documents}')],
   },
   simulator: {
     about: 'simulated faults, the checkers themselves, and the cases of etcd-io/raft',
@@ -121,7 +121,7 @@ export const suites = {
     steps: [ava('server/dist/test/{operators,upgrade,full-disk}')],
   },
   languages: {
-    about: 'Python, Java, Go and grpcurl, and the same conformance cases for each SDK',
+    about: 'Python, Java, Go and grpcurl, their lint, and the same conformance cases for each SDK',
     needs: ['OpenSSL', 'Python', 'Maven', 'Go', 'protoc', 'grpcurl', 'nginx'],
     steps: [
       [
@@ -130,7 +130,8 @@ export const suites = {
         'build/venv/bin/pytest -q -rA --show-capture=no client/python',
       ].join(' && '),
       // These must not run in parallel: each builds client/java.
-      'mvn -B -ntp -f client/java test',
+      'mvn -B -ntp -f client/java test dependency:build-classpath -Dmdep.outputFile=target/classpath',
+      ava('server/dist/test/lint'),
       ava('server/dist/test/languages'),
       ava('server/dist/test/conformance'),
     ],
@@ -164,7 +165,8 @@ export const suites = {
     ],
   },
   long: {
-    about: 'mutants, long simulations, long torture, damage and a hostile user. Takes hours',
+    about:
+      'all repeats, mutants, long simulations and torture, damage and a hostile user. Takes hours',
     needs: ['Linux', 'Python', 'Maven', 'Go', 'protoc', 'Rust', 'nginx'],
     steps: [
       ...['raft', 'storage', 'node', 'partition', 'cluster'].map(
@@ -179,14 +181,8 @@ export const suites = {
       `${torture} --upgrade --nodes 3 --clients 3`,
       `${torture} --splits 20`,
       `${torture} --spikes 20`,
-      `TEST_SETUP=one-partition ${ava('server/dist/test/contract')}`,
-      `TEST_SETUP=churning ${ava('server/dist/test/contract')}`,
-      `${churnedPages} server/dist/test/guides/code-blocks.test.js server/dist/test/recipes`,
-      `TEST_SETUP=three-nodes ava '${churned}'`,
-      ava('server/dist/test/layout'),
+      ...turns,
       'TUPLET_PAIRS_PROGRAMS=500 ava server/dist/test/pairs/pairs.test.js',
-      'TEST_SETUP=one-partition ava server/dist/test/conformance/conformance.test.js',
-      'TEST_SETUP=churning ava server/dist/test/conformance/conformance.test.js',
       'npm run -s packages && node client/packages/check.mjs --long',
       `${torture} --damage 200`,
       `${fuzz} --minutes 30`,

@@ -97,12 +97,17 @@ export function shareNodes(changesMax = 0): void {
   sharedChangesMax = changesMax;
 }
 
+/** A test whose title speaks of partitions would show nothing on a single one. */
+function partitionsFor({ title }: ExecutionContext): number {
+  return setup === 'one-partition' && title.includes('partition') ? 16 : initialPartitions;
+}
+
 async function startHost(t: ExecutionContext, options: HouseOptions = {}): Promise<Host> {
   const { needsOneNode, needsOneLayout, ...rest } = options;
   const user = { test: t };
   let server: ContractServer | undefined;
   const started = await startTestNode(
-    { partitions: initialPartitions, spreadsKeys: false, ...rest },
+    { partitions: partitionsFor(t), spreadsKeys: false, ...rest },
     async (all) => {
       server = await startServer(t, all, all.clock, {
         needsOneNode: needsOneNode !== undefined,
@@ -132,7 +137,7 @@ async function dropSpaces({ node }: Host): Promise<void> {
 /** Starts a node with the space `jobs`, or on a disk of an earlier node, which has it. */
 export async function startHouse(t: ExecutionContext, options?: HouseOptions): Promise<House> {
   await waitForTurn(t);
-  const isShared = isSharing && options === undefined;
+  const isShared = isSharing && options === undefined && partitionsFor(t) === initialPartitions;
   const reused = isShared ? idle : undefined;
   if (isShared) idle = undefined;
   const host = reused ?? (await startHost(t, options));

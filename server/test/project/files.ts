@@ -3,13 +3,12 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { repositoryRoot } from '../repository.ts';
 
+const skipped = /^(node_modules|dist|build|gen|target|\.git|\.?venv|tuplet-data)$/;
+
 /** Every file in a folder, except built, generated and installed ones. */
 function files(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
-    if (
-      ['node_modules', 'dist', 'build', 'gen', 'target', '.git', 'tuplet-data'].includes(entry.name)
-    )
-      return [];
+    if (skipped.test(entry.name)) return [];
     const path = join(folder, entry.name);
     return entry.isDirectory() ? files(path) : [path];
   });

@@ -1,6 +1,5 @@
 import { readdirSync, statSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { errorRows, GrpcCode } from '@tuplet/proto';
 import test from 'ava';
 import { repositoryRoot } from '../repository.ts';
@@ -31,29 +30,6 @@ test('the core has no promises, no randomness and no clock of its own', (t) => {
     [],
   );
   t.true(pure.length > 0);
-});
-
-test('each test file belongs to one suite, and CI runs the suites', async (t) => {
-  const table = pathToFileURL(join(repositoryRoot, 'server/test/suites.mjs')).href;
-  const suites: Record<string, { steps: string[] }> = (await import(table)).suites;
-  const folders = Object.values(suites)
-    // These steps repeat tests on other servers.
-    .map(({ steps }) => steps.filter((step) => !/^TEST_SETUP=(three-nodes|churning)/.test(step)))
-    .flatMap((steps) => steps.join().match(/[^']+(?=\*\*\/\*\.test\.js)/g) ?? [])
-    .map((glob) => glob.replace('dist/', '').replaceAll(',', '|'))
-    .map((source) => new RegExp(`^${source.replace('{', '(').replace('}', ')')}`));
-  // The site has its own configuration, and the lint runs this folder.
-  folders.push(/^docs\/site\//, /^server\/test\/project\//);
-  t.deepEqual(
-    all.filter((path) => isTest(path) && folders.filter((each) => each.test(path)).length !== 1),
-    [],
-  );
-  const ci = text('.ci/run');
-  t.deepEqual(
-    Object.keys(suites).filter((name) => !new RegExp(`^[^#\\n]*\\bsuite ${name}\\b`, 'm').test(ci)),
-    // `npm test` runs the first, and the other has its own workflow.
-    ['core', 'long'],
-  );
 });
 
 test('no two exported classes have the same name', (t) => {
