@@ -80,7 +80,7 @@ import {
   waitQueueChecks,
   waitQueues,
 } from './jobs/wait-queues.ts';
-import { toDelete, toIncrement, toPut, toUpdate } from './transactions/changes.ts';
+import { sumCheckOf, toDelete, toIncrement, toPut, toUpdate } from './transactions/changes.ts';
 import { incrementInTurn, transact } from './transactions/transact.ts';
 import type { TransactionFunction, TransactOptions } from './transactions/transaction.ts';
 import {
@@ -625,7 +625,7 @@ export class Space {
    * Atomically adds `delta` to a field of a matching tuple, and resolves with the new value. Resolves
    * with undefined if nothing matches. The template needs plain values for the tag, and for its key if it has one. For
    * an int, `delta` must be a whole number, and a sum beyond ±(2^53−1) is a bigint. If all matches stay claimed for 5 s,
-   * rejects with TUPLE_BUSY.
+   * rejects with TUPLE_BUSY. If the field's schema would reject the sum, it rejects with FIELD_MISMATCH.
    *
    * With `wait` or `waitMs`, it waits for its turn in a wait queue. After `waitMs`, it resolves with undefined. If you
    * abort it while it waits, it changes nothing.
@@ -648,9 +648,15 @@ export class Space {
         const sum = required(result?.kind === 'sum' ? result.value : null, 'sum');
         return fromStored(decodeValue(sum)) as number | bigint;
       };
-      const sum = willWait
-        ? incrementInTurn(this.#calls, change, options, read)
-        : this.#calls.send('commit', { transaction: { changes: [change] } }, options, read);
+      const sum =
+        willWait || sumCheckOf(template, field, delta)
+          ? incrementInTurn(
+              this.#calls,
+              (tx) => tx.increment(template, field, delta, { wait: willWait }),
+              options,
+              read,
+            )
+          : this.#calls.send('commit', { transaction: { changes: [change] } }, options, read);
       return sum.catch((error) =>
         error.reason === 'CONDITION_FAILED' || error.reason === 'TUPLE_MISSING'
           ? undefined

@@ -17,6 +17,8 @@ import {
   toNewTuples,
   tupleBytes,
 } from '../calls/request-fields.ts';
+import { type SumCheck, Union } from '../tuples/matched-types.ts';
+import { numberOf } from '../tuples/sums.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
 import { valueBytes } from '../tuples/value.ts';
 
@@ -50,6 +52,23 @@ export function toIncrement(
   const fieldIndex = positionOf(prepared, field);
   const value = { template: prepared.encode(), fieldIndex, delta: encodeValue(delta), willWait };
   return { kind: { kind: 'increment', value } };
+}
+
+/** Undefined if the increment cannot leave a value that a schema rejects, so that it needs no read. */
+export function sumCheckOf(
+  template: unknown,
+  field: Field,
+  delta: number | bigint | Float,
+): SumCheck | undefined {
+  if (!(template instanceof Union)) return undefined;
+  const prepared = prepare(template);
+  const position = positionOf(prepared, field);
+  const checks = prepared.specs.flatMap(({ matchers }) =>
+    prepared.names.map((names) =>
+      names.sumCheck(position, matchers[position], numberOf(delta) ?? 0),
+    ),
+  );
+  return checks.find((check) => check !== undefined);
 }
 
 export function toComplete(claim: ClaimKey): ChangeInit {

@@ -46,6 +46,7 @@ import { namingOf } from '../tuples/named-fields.ts';
 import { fromStored, type Value } from '../tuples/value.ts';
 import {
   type ClaimKey,
+  sumCheckOf,
   toCancel,
   toComplete,
   toDelete,
@@ -113,6 +114,8 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   readonly conditions: Map<ChangeInit, unknown> = new Map();
   readonly claims: CompletedClaim[] = [];
   readonly lostEdits: LostEdits = new LostEdits();
+  /** The reads of its increments. Each resolves with its sum, or rejects if a schema does. */
+  readonly sumChecks: Promise<number | bigint | undefined>[] = [];
   /** `returned`: its function has returned, so it may commit. `discarded`: it was interrupted, or its function threw. */
   state: 'open' | 'returned' | 'discarded' = 'open';
   /** Whether its function still runs, also after the run was discarded. */
@@ -256,7 +259,7 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     this.openReads += 1;
     try {
       const result = await body();
-      this.lastResult = result;
+      if (method !== methods.increment) this.lastResult = result;
       return result;
     } catch (error) {
       const isConflict = error instanceof TupletError && error.reason === 'CONFLICT';
@@ -405,9 +408,19 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     delta: number | bigint | Float = 1,
     options?: Pick<IncrementOptions, 'wait'>,
   ): void {
-    this.#change(methods.increment, options, incrementChecks, () =>
-      this.#add(toIncrement(template, field, delta, options?.wait), template),
-    );
+    this.#change(methods.increment, options, incrementChecks, () => {
+      const change = toIncrement(template, field, delta, options?.wait);
+      const check = sumCheckOf(template, field, delta);
+      if (check !== undefined) {
+        const read = this.#runRead(methods.increment, async () => {
+          return check((await this.#find(template, { limit: 1, min: options?.wait ? 1 : 0 }))[0]);
+        });
+        // The transaction awaits it, unless its function throws.
+        read.catch(() => {});
+        this.sumChecks.push(read);
+      }
+      this.#add(change, template);
+    });
   }
 
   update(

@@ -89,20 +89,29 @@ export async function transact(
   }
 }
 
-/** Commits one increment that waits for its turn, and resolves with what `read` makes of the answer. */
-export async function incrementInTurn<Result>(
+/** Commits one increment that waits for its turn or checks its sum. `read` finds the sum in the answer. */
+export async function incrementInTurn(
   calls: SpaceCalls,
-  increment: ChangeInit,
+  increment: (run: TransactionRun) => void,
   options: TransactOptions | undefined,
-  read: (response: CommitResponse) => Result,
-): Promise<Result | undefined> {
-  let result: Result | undefined;
-  const commit: Committer['commit'] = async (transaction, _, left) => {
-    result = await calls.send('commit', { transaction }, left, read);
+  read: (response: CommitResponse) => number | bigint,
+): Promise<number | bigint | undefined> {
+  let sum: number | bigint | undefined;
+  // The answer has no sum if the transaction has read.
+  const commit: Committer['commit'] = async (transaction, checked, left) => {
+    sum = await calls.send(
+      'commit',
+      { transaction },
+      left,
+      (answer) => (checked as typeof sum) ?? read(answer),
+    );
   };
-  const body = (run: TransactionRun): unknown => run.changes.push(increment);
+  const body = (run: TransactionRun): unknown => {
+    increment(run);
+    return run.sumChecks[0];
+  };
   await transact(calls, body, options, { commit, firstChange: 0 });
-  return result;
+  return sum;
 }
 
 /** Those of one process rise within a millisecond, so that its transactions keep their order. */
@@ -135,7 +144,11 @@ function runOnce(
       resolve({ run, outcome });
     };
     transactionScope
-      .run({ target: calls, run }, async () => body(run))
+      .run({ target: calls, run }, async () => {
+        const result = await body(run);
+        for (const check of run.sumChecks) await check;
+        return result;
+      })
       .then(
         (result) =>
           end(

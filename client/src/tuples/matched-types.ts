@@ -32,6 +32,9 @@ export class Nullable<Type> {
   }
 }
 
+/** Returns the sum of an increment for the tuple that it would change. Throws if a schema rejects that sum. */
+export type SumCheck = (tuple: unknown) => number | bigint | undefined;
+
 /** The names of a tag's fields. */
 export interface Names {
   readonly tag: Value;
@@ -40,6 +43,12 @@ export interface Names {
   convert(values: readonly Value[]): object;
   /** What to store for a value of the field at this position. Throws if it does not fit. */
   toStoredField(position: number, value: Writable): Writable;
+  /** Undefined if each sum that `matcher` allows fits the field. */
+  sumCheck(
+    position: number,
+    matcher: MatcherSpec | undefined,
+    delta: number | bigint,
+  ): SumCheck | undefined;
   /** Throws the error for an unknown name. */
   rejectName(name: string): never;
 }

@@ -1,19 +1,35 @@
 /** Converts between objects with named fields and the lists that the server stores. */
 
-import { isDeepStrictEqual } from 'node:util';
+import { inspect, isDeepStrictEqual } from 'node:util';
 import { isDate } from 'node:util/types';
-import { encodeTemplate, encodeTuple, Kind, kindNames, mostSimilar } from '@tuplet/proto';
+import {
+  encodeTemplate,
+  encodeTuple,
+  Kind,
+  kindNames,
+  type MatcherSpec,
+  mostSimilar,
+} from '@tuplet/proto';
 import { errorFor, TupletError } from '../base/error.ts';
 import { type Method, thrown } from '../base/error-call-site.ts';
 import { rejectOption, shown } from '../base/options.ts';
 import { newMark } from './hidden-data.ts';
-import { type Convert, Matcher, type Names, Nullable, Union } from './matched-types.ts';
-import { FieldSchema, isSchema } from './schema.ts';
+import {
+  type Convert,
+  Matcher,
+  type Names,
+  Nullable,
+  type SumCheck,
+  Union,
+} from './matched-types.ts';
+import { FieldSchema, isSchema, type Parsed } from './schema.ts';
+import { numberOf, sumOf } from './sums.ts';
 import { type Converter, t, tupleTest } from './template.ts';
 import type { FieldDefinition, FieldTypes, TupleType } from './tuple-type.ts';
+import { carriedBy, innerOf, type Unknown, unknownKeys } from './unknown-keys.ts';
 import { toStored, type Value, type Writable } from './value.ts';
 
-type Fields = Record<string, unknown> & { [newerFields]?: NewerFields };
+type Fields = Record<string, unknown> & { [unknownKeys]?: Unknown };
 
 interface NamedField {
   readonly definition: FieldDefinition;
@@ -30,17 +46,6 @@ const mismatches = newMark<TupletError>();
 const storedValues = newMark<readonly Value[]>();
 /** The last type with schemas for each tag and its names. */
 const checkedNamings = new Map<string, Naming>();
-
-/**
- * The property with the fields that a newer program has added (semantics 7.17). A spread copies it, so an older program
- * passes them on.
- */
-const newerFields: unique symbol = Symbol('newer fields');
-
-interface NewerFields {
-  readonly naming: Naming;
-  readonly values: readonly Value[];
-}
 
 /** Undefined unless the argument is a `TupleType`, or one of its tuples. */
 export function namingOf(target: unknown): Naming | undefined {
@@ -69,6 +74,8 @@ export class Naming implements Converter, Names {
   readonly definitions: readonly FieldDefinition[];
   readonly #fields: readonly NamedField[];
   readonly #hasSchemas: boolean;
+  /** Newer fields belong only to the same version of the same tag. */
+  readonly #owner: string;
 
   /** Throws if a type cannot be that of a field. */
   constructor(tag: Value, types: FieldTypes | readonly FieldDefinition[]) {
@@ -90,6 +97,7 @@ export class Naming implements Converter, Names {
     this.definitions = this.#fields.map(({ definition }) => definition);
     this.#hasSchemas = this.#fields.some(({ schema }) => schema);
     this.names = this.definitions.map(({ name }) => name);
+    this.#owner = `${String(tag)}/${this.names.length}`;
   }
 
   /** Returns what programs use. */
@@ -110,11 +118,17 @@ export class Naming implements Converter, Names {
     const tuple: Fields = {};
     for (const [at, { definition, convert, schema }] of this.#fields.entries()) {
       const value = values[at + 1] ?? null;
-      if (schema !== undefined) readField(tuple, definition.name, () => schema.read(value));
-      else tuple[definition.name] = convert && value !== null ? convert(value) : value;
+      if (schema === undefined)
+        tuple[definition.name] = convert && value !== null ? convert(value) : value;
+      else
+        try {
+          this.#assign(tuple, definition.name, schema.read(value));
+        } catch (error) {
+          markInvalid(tuple, definition.name, value, TupletError.from(error));
+        }
     }
     const arity = this.names.length + 1;
-    if (values.length > arity) tuple[newerFields] = { naming: this, values: values.slice(arity) };
+    if (values.length > arity) this.#carry(tuple, { newerFields: values.slice(arity) });
     if (this.#hasSchemas) storedValues.set(tuple, values);
     namings.set(tuple, this);
     return tuple;
@@ -122,8 +136,10 @@ export class Naming implements Converter, Names {
 
   /** The list for a tuple of this type. The program can have changed it. */
   toList(tuple: unknown): readonly Writable[] {
-    const values = this.#valuesOf(tuple).map((value, at) => this.toStoredField(at + 1, value));
-    return [this.tag, ...values, ...(this.#newerFieldsOf(tuple)?.values ?? [])];
+    const values = this.#valuesOf(tuple).map((value, at) =>
+      this.toStoredField(at + 1, value, carriedBy(tuple)),
+    );
+    return [this.tag, ...values, ...(this.#newerFieldsOf(tuple) ?? [])];
   }
 
   /** Like `toList`, but a tuple that the program could not write stays as it was read. A step may have taken it. */
@@ -139,19 +155,39 @@ export class Naming implements Converter, Names {
   }
 
   /** What to store for a value of the field at a position, from 1. The server checks only its kind. */
-  toStoredField(position: number, value: Writable): Writable {
+  toStoredField(position: number, value: Writable, carried?: Unknown): Writable {
     const { definition, hasContents, schema } = this.#fields[position - 1] ?? {};
-    if (schema !== undefined) return schema.write(value);
+    if (definition && schema) return schema.write(value, innerOf(carried, definition.name));
     if (definition && hasContents && value !== null && !hasContents(encodeTuple([toStored(value)])))
       this.#reject(definition.name, `does not match its type, got ${shown(value)}`);
     return value;
   }
 
-  /** They belong only to the same version of the same tag. */
-  #newerFieldsOf(given: unknown): NewerFields | undefined {
-    const newer = (given as Fields)[newerFields];
-    const { tag, names } = newer?.naming ?? {};
-    return tag === this.tag && names?.length === this.names.length ? newer : undefined;
+  sumCheck(
+    position: number,
+    matcher: MatcherSpec | undefined,
+    delta: number | bigint,
+  ): SumCheck | undefined {
+    const schema = this.#fields[position - 1]?.schema;
+    if (schema === undefined || schema.acceptsEachSum(matcher, delta)) return undefined;
+    return (tuple) => {
+      const value = numberOf(storedValues.get(tuple)?.[position]);
+      return value === undefined ? undefined : schema.checkedSum(sumOf(value, delta));
+    };
+  }
+
+  #newerFieldsOf(given: unknown): readonly Value[] | undefined {
+    const carried = carriedBy(given);
+    return carried?.owner === this.#owner ? carried.newerFields : undefined;
+  }
+
+  #assign(tuple: Fields, name: string, { value, unknown }: Parsed): void {
+    tuple[name] = value;
+    if (unknown) this.#carry(tuple, { inner: { ...carriedBy(tuple)?.inner, [name]: unknown } });
+  }
+
+  #carry(tuple: Fields, more: Omit<Unknown, 'owner'>): void {
+    tuple[unknownKeys] = { ...carriedBy(tuple), ...more, owner: this.#owner };
   }
 
   /** Options in the wrong parentheses would be ignored. `map` passes a position as its second argument. */
@@ -167,11 +203,12 @@ export class Naming implements Converter, Names {
     const tuple: Fields = {};
     for (const [at, { definition, schema }] of this.#fields.entries()) {
       const value = values[at];
-      if (schema !== undefined) tuple[definition.name] = schema.parse(value);
-      else tuple[definition.name] = isDate(value) ? toStored(value) : value;
+      const { name } = definition;
+      if (schema) this.#assign(tuple, name, schema.parse(value, innerOf(carriedBy(given), name)));
+      else tuple[name] = isDate(value) ? toStored(value) : value;
     }
-    const newer = this.#newerFieldsOf(given);
-    if (newer !== undefined) tuple[newerFields] = newer;
+    const newerFields = this.#newerFieldsOf(given);
+    if (newerFields !== undefined) this.#carry(tuple, { newerFields });
     namings.set(tuple, this);
     return tuple;
   }
@@ -231,20 +268,28 @@ export class Naming implements Converter, Names {
 
 /**
  * If the stored value does not fit, the field throws when the program uses it. Rejecting the call would lose a taken tuple,
- * and hide the other results.
+ * and hide the other results. For the same reason, JSON and logs show the stored value.
  */
-function readField(tuple: Fields, name: string, read: () => unknown): void {
-  try {
-    tuple[name] = read();
-  } catch (cause) {
-    const error = TupletError.from(cause);
-    if (mismatchOf(tuple) === undefined) mismatches.set(tuple, error);
-    const get = (): never => {
-      throw thrown(error, get);
-    };
-    const set = (value: unknown) => Object.defineProperty(tuple, name, { value, writable: true });
-    Object.defineProperty(tuple, name, { get, set, enumerable: true, configurable: true });
-  }
+function markInvalid(tuple: Fields, name: string, stored: Value, error: TupletError): void {
+  const get = (): never => {
+    throw thrown(error, get);
+  };
+  const set = (value: unknown) => Object.defineProperty(tuple, name, { value, writable: true });
+  const accessors = { get: Object.assign(get, { stored }), set };
+  Object.defineProperty(tuple, name, { ...accessors, enumerable: true, configurable: true });
+  if (mismatchOf(tuple) !== undefined) return;
+  mismatches.set(tuple, error);
+  const printable = (): object =>
+    Object.fromEntries(
+      Object.keys(tuple).map((key) => {
+        const { value, get: getter } = Object.getOwnPropertyDescriptor(tuple, key) ?? {};
+        return [key, getter ? (getter as typeof accessors.get).stored : value];
+      }),
+    );
+  // A field that is called toJSON has priority.
+  for (const key of [inspect.custom, 'toJSON'])
+    if (!Object.hasOwn(tuple, key))
+      Object.defineProperty(tuple, key, { value: printable, writable: true, configurable: true });
 }
 
 function guarded<Result>(method: Method, body: () => Result): Result {

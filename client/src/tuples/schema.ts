@@ -1,17 +1,24 @@
 /** Checks the values of a named field with a validator such as Zod, Valibot or ArkType. */
 import { isDeepStrictEqual } from 'node:util';
 import { isDate } from 'node:util/types';
-import { decodeValue, type KindName, listedValuesMax, Timestamp } from '@tuplet/proto';
-import { errorFor, messageOf, type TupletError } from '../base/error.ts';
-import { lostKey } from './list-sources.ts';
 import {
-  hideUnknown,
-  passUnknown,
-  restoreUnknown,
-  type SchemaRun,
+  decodeValue,
+  type KindName,
+  listedValuesMax,
+  type MatcherSpec,
+  Timestamp,
+} from '@tuplet/proto';
+import { errorFor, messageOf, type TupletError } from '../base/error.ts';
+import { farthestSum, isRange } from './sums.ts';
+import {
+  carrying,
+  restored,
+  type Unknown,
+  unknownFor,
+  unknownIn,
   withoutUnknown,
-} from './unknown-entries.ts';
-import { dateOf, fromStored, isRecord, valueBytes, type Writable } from './value.ts';
+} from './unknown-keys.ts';
+import { dateOf, fromStored, isRecord, mapValues, valueBytes, type Writable } from './value.ts';
 
 /** The part of version 1 of https://standardschema.dev that the SDK uses. */
 export interface StandardSchema<Input = unknown, Output = Input> {
@@ -62,6 +69,13 @@ export function isSchema(value: unknown): value is StandardSchema {
   return typeof (value as Partial<StandardSchema>)?.['~standard']?.validate === 'function';
 }
 
+/** The output of a field's schema. */
+export interface Parsed {
+  readonly value: unknown;
+  /** Undefined if the stored value has no unknown keys. */
+  readonly unknown: Unknown | undefined;
+}
+
 /** The schema of one field. Its methods throw FIELD_MISMATCH with the path of the first issue. */
 export class FieldSchema {
   readonly #schema: StandardSchema;
@@ -93,49 +107,64 @@ export class FieldSchema {
     }
   }
 
-  /** The schema's output for a value of the program. */
-  parse(given: unknown): unknown {
-    return passUnknown(this.#runOn(given, this.#stableOutput(given)));
+  /** The schema's output for a value of the program. `inTuple` is what its tuple carries for this field. */
+  parse(given: unknown, inTuple?: Unknown): Parsed {
+    const output = this.#stableOutput(given);
+    return parsed(output, this.#unknownFor(given, output, inTuple));
   }
 
   /** What to store for a value of the program. */
-  write(given: unknown): Writable {
+  write(given: unknown, inTuple?: Unknown): Writable {
     const output = this.#stableOutput(given) ?? null;
-    const restored = (keeps: (key: string) => boolean): Writable =>
-      restoreUnknown(this.#runOn(given, output), keeps) as Writable;
-    const isHarmless = (whole: unknown): boolean => {
+    const unknown = this.#unknownFor(given, output, inTuple);
+    if (unknown?.path === undefined) return output as Writable;
+    const keys = new Set<string>();
+    const isHarmless = (keeps: (key: string) => boolean): boolean => {
+      const whole = restored(output, unknown, { keeps, list: (list) => list });
       const again = this.#validateStored(this.#readBack(whole));
       return (
         !again.issues && isDeepStrictEqual(this.#readBack(again.value), this.#readBack(output))
       );
     };
-    const keys = new Set<string>();
     // This pass keeps all keys, and collects their names.
-    const whole = restored((key) => keys.add(key).has(key));
-    if (keys.has(lostKey)) {
-      const message =
-        'the schema both changes and rearranges the elements of a list; sort and filter outside the schema';
-      throw this.#mismatch('would lose stored keys that it does not know', [{ message }], given);
+    if (!isHarmless((key) => keys.add(key).has(key))) {
+      // A schema that migrates an entry also removes it. That entry would overwrite its successor at the next read.
+      for (const key of keys) if (!isHarmless((other) => other === key)) keys.delete(key);
+      if (!isHarmless((key) => keys.has(key))) keys.clear();
     }
-    if (keys.size === 0 || isHarmless(whole)) return whole;
-    // A schema that migrates an entry also removes it. That entry would overwrite its successor at the next read.
-    for (const key of keys) if (!isHarmless(restored((other) => other === key))) keys.delete(key);
-    const rest = restored((key) => keys.has(key));
-    return isHarmless(rest) ? rest : restored(() => false);
+    return restored(output, unknown, {
+      keeps: (key) => keys.has(key),
+      list: (list, { path: lost, list: stored, read }, path) => {
+        if (read && Buffer.compare(read, valueBytes(list)) === 0) return stored;
+        const message = `add that key to the schema, or use a loose object such as z.looseObject`;
+        const problem = `is a changed list, whose stored elements would lose the key ${lost?.slice(1)}`;
+        throw this.#mismatch(problem, [{ message, path }], given);
+      },
+    }) as Writable;
   }
 
   /** The schema's output for a stored value. */
-  read(stored: unknown): unknown {
+  read(stored: unknown): Parsed {
     const input = withDates(stored);
     const problem = 'has a stored value that no longer fits its schema';
-    const output = this.#output(this.#validateStored(input), problem, input);
-    const repeat = (other: unknown): unknown => outputIn(this.#validateStored(other));
-    return hideUnknown({ owner: this.#owner, input, output, repeat });
+    const output = withDatesOf(input, this.#output(this.#validateStored(input), problem, input));
+    return parsed(output, unknownIn(input, output, this.#owner));
   }
 
-  #runOn(given: unknown, output: unknown): SchemaRun {
-    const repeat = (other: unknown): unknown => outputIn(this.#validateGiven(other));
-    return { owner: this.#owner, input: given, output, repeat };
+  /** Whether each sum fits, if the value fits both the schema and the template's matcher. */
+  acceptsEachSum(matcher: MatcherSpec | undefined, delta: number | bigint): boolean {
+    const farthest = isRange(this.#schema) ? farthestSum(matcher, delta) : undefined;
+    return farthest !== undefined && this.#run(farthest).issues === undefined;
+  }
+
+  checkedSum(sum: number | bigint): number | bigint {
+    this.#output(this.#run(sum), `would become ${sum}, which does not fit its schema`, sum);
+    return sum;
+  }
+
+  #unknownFor(given: unknown, output: unknown, inTuple: Unknown | undefined): Unknown | undefined {
+    const atPath = inTuple?.owner === this.#owner ? inTuple : undefined;
+    return unknownFor(given, output, this.#owner, atPath);
   }
 
   /** Each read runs the schema again. So it must accept its own output, and must not change it a second time. */
@@ -146,7 +175,7 @@ export class FieldSchema {
     const unstable = 'cannot be stored, because its schema would';
     const rejects = `${unstable} reject it at the next read`;
     const again = this.#output(this.#validateStored(stored), rejects, stored);
-    if (isDeepStrictEqual(this.#readBack(again), stored)) return output;
+    if (isDeepStrictEqual(this.#readBack(again), stored)) return withDatesOf(given, output);
     const issues = [{ message: 'move the transformation out of the schema' }];
     throw this.#mismatch(`${unstable} change it at each read`, issues, given);
   }
@@ -211,8 +240,9 @@ export class FieldSchema {
   }
 }
 
-function outputIn(result: Result): unknown {
-  return result.issues === undefined ? result.value : undefined;
+function parsed(output: unknown, found: Unknown | undefined): Parsed {
+  const unknown = found?.path === undefined ? undefined : found;
+  return { value: carrying(output, unknown), unknown };
 }
 
 /** Whether the output is what `String` or `Date` make of a missing value. No schema means to store that. */
@@ -256,5 +286,14 @@ function withDates(value: unknown): unknown {
   if (value instanceof Timestamp) return dateOf(value);
   if (Array.isArray(value)) return value.map(withDates);
   if (!isRecord(value)) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, withDates(each)]));
+  return mapValues(value, withDates);
+}
+
+/** Undoes the copies that a schema has made of Dates, because the originals can know their microseconds: see `dateOf`. */
+function withDatesOf(input: unknown, output: unknown): unknown {
+  if (isDate(input) && isDate(output) && input.getTime() === output.getTime()) return input;
+  if (Array.isArray(input) && Array.isArray(output))
+    return output.map((each, at) => withDatesOf(input[at], each));
+  if (!isRecord(input) || !isRecord(output)) return output;
+  return mapValues(output, (each, key) => withDatesOf(input[key], each));
 }

@@ -122,12 +122,13 @@ function rejectSchema(): never {
 /** An element of a list or record that needs a conversion. */
 type Part = readonly [key: number | string, convert: Convert];
 
-/** Converts a list or record in place. */
+/** Converts a list or record in place. The server does not check the contents of a named field, so parts can be missing. */
 function convertParts(parts: readonly Part[]): Convert | undefined {
   if (parts.length === 0) return undefined;
   return (value) => {
     const whole = value as Record<string, Value>;
-    for (const [key, convert] of parts) whole[key] = convert(whole[key] as Value);
+    for (const [key, convert] of parts)
+      if (typeof whole === 'object' && whole?.[key] !== undefined) whole[key] = convert(whole[key]);
     return whole;
   };
 }

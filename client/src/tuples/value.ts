@@ -119,6 +119,13 @@ export function isRecord(value: unknown): value is Record<string, unknown> {
   return Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
 }
 
+export function mapValues(
+  record: Readonly<Record<string, unknown>>,
+  map: (value: unknown, key: string) => unknown,
+): Record<string, unknown> {
+  return Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value, key)]));
+}
+
 /** Converts the fields of a tuple for @tuplet/proto. Returns the same array if nothing changes. */
 export function toStoredFields(fields: readonly Writable[]): readonly StoredValue[] {
   // Without this check, a string would count as a list of its characters.

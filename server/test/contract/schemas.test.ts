@@ -1,4 +1,5 @@
 /** Named fields with a Standard Schema. */
+import { inspect } from 'node:util';
 import { t as m, metaOf, type Space, Timestamp, TupletError } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import * as v from 'valibot';
@@ -155,22 +156,6 @@ testWithSpace('a missing value is not coerced into one', async (t, space) => {
   t.deepEqual({ ...(await space.read(Order.where())) }, { due: undefined, note: undefined });
 });
 
-testWithSpace('unknown entries stay with their tag and their element', async (t, space) => {
-  const lines = z
-    .array(z.object({ sku: z.string().trim(), n: z.int() }))
-    .transform((all) => all.toSorted((one, other) => one.n - other.n));
-  const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
-  const Mail = await space.define('mail', { fields: { lines } });
-  const [a, b] = [1, 2].map((n) => ({ sku: `s${n}`, n, cost: 10 * n }));
-  await space.put(['cart', 1, [{ ...a }, { ...b }]]);
-  const cart = await space.read(Cart.where());
-  await space.write(Mail({ lines: cart.lines.slice(1) }));
-  t.deepEqual(await space.read(['mail', m.any]), ['mail', [{ sku: 's2', n: 2 }]]);
-  Object.assign(cart.lines[0] ?? {}, { n: 5 });
-  await space.put(cart);
-  t.deepEqual(await space.get('cart', 1), ['cart', 1, [b, { ...a, n: 5 }]]);
-});
-
 testWithSpace('a tuple is the same after a step, also if it does not fit', async (t, space) => {
   const box = z.object({ at: z.coerce.date(), size: z.int() });
   const fields = { id: m.int, box, note: z.string().optional() };
@@ -212,34 +197,6 @@ testWithSpace('a schema is rejected where it would check nothing', async (t, spa
   ];
   for (const call of calls) await t.throwsAsync(async () => call(), { message: /schema/ });
 });
-
-const line = z.object({ sku: z.string().toUpperCase(), at: z.date(), n: z.int().default(1) });
-const byTime = (one: { at: Date }, other: { at: Date }) => Number(one.at) - Number(other.at);
-const lineSchemas = {
-  'changes values': [z.array(line), ['new', 'ann', 'bob']],
-  'sorts by a Date': [
-    z.array(line).transform((all) => all.toSorted(byTime)),
-    ['ann', 'new', 'bob'],
-  ],
-  filters: [
-    z.array(line).transform((all) => all.filter(({ at }) => Number(at) > 1)),
-    ['new', 'bob'],
-  ],
-} as const;
-
-for (const [what, [lines, owners]] of Object.entries(lineSchemas))
-  testWithSpace(`unknown entries keep their element in a list that ${what}`, async (t, space) => {
-    const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
-    const [ann, bob] = ['ann', 'bob'].map((by, at) => ({ sku: 'A', at: new Date(1 + 2 * at), by }));
-    await space.put(['cart', 1, [{ ...ann, n: 1 }, { ...bob }]]);
-    const cart = await space.read(Cart.where());
-    await space.put(Cart({ id: 1, lines: [{ sku: 'a', at: new Date(2) }, ...cart.lines] }));
-    const [, , stored] = await space.read(['cart', 1, m.listOf(m.record({}))]);
-    t.deepEqual(
-      stored.map((each) => each['by'] ?? 'new'),
-      [...owners],
-    );
-  });
 
 testWithSpace('the work for a list grows linearly', async (t, space) => {
   let reads = 0;
@@ -305,7 +262,7 @@ testWithSpace('onFailure can log a tuple that does not fit', async (t, space) =>
   });
   await space.read(['job', -1], { states: ['dead'] });
   await worker.close();
-  t.deepEqual(logged, []);
+  t.deepEqual(logged, ['{"n":-1}']);
 });
 
 testWithSpace(
@@ -328,222 +285,157 @@ testWithSpace(
   },
 );
 
-const mails = z.array(z.object({ to: z.string().toLowerCase() }));
-const amounts = z.array(z.object({ sku: z.string(), n: z.int().default(1) }));
-const amount = z.coerce.number();
-const media = z.array(
-  z.discriminatedUnion('is', [
-    z.object({ is: z.literal('image'), caption: z.string() }),
-    z.object({ is: z.literal('video') }),
-  ]),
-);
-/** A schema, the stored list, the elements that a program appends, and the owners after that. */
-const lists = {
-  'sorted by a changed value': [
-    mails.transform((all) => all.toSorted((one, other) => one.to.localeCompare(other.to))),
-    [
-      { to: 'bob', by: 'bob' },
-      { to: 'cy', by: 'cy' },
-    ],
-    [{ to: 'Ann' }],
-    [undefined, 'bob', 'cy'],
-  ],
-  'sorted with ties and renumbered': [
-    z
-      .array(z.object({ id: z.string(), rank: z.int(), at: z.int() }))
-      .transform((all) => all.toSorted((one, other) => one.rank - other.rank))
-      .transform((all) => all.map((line, at) => ({ ...line, at }))),
-    [...'abc'].map((id, at) => ({ id, rank: id === 'b' ? 1 : 0, at, by: id })),
-    [],
-    ['a', 'c', 'b'],
-  ],
-  'of elements that differ only in their renumbered position': [
-    z
-      .array(z.object({ rank: z.int(), at: z.int() }))
-      .transform((all) => all.toSorted((one, other) => one.rank - other.rank))
-      .transform((all) => all.map((line, at) => ({ ...line, at }))),
-    [2, 1, 1].map((rank, at) => ({ rank, at, by: 'abc'.charAt(at) })),
-    [],
-    ['b', 'c', 'a'],
-  ],
-  'whose elements get the number of their row': [
-    z
-      .array(z.object({ id: z.string().toLowerCase(), row: z.int() }))
-      .transform((all) => all.map((seat, at) => ({ ...seat, row: at >> 1 }))),
-    [...'abcd'].map((by, at) => ({ id: by.toUpperCase(), row: at >> 1, by })),
-    [],
-    ['a', 'b', 'c', 'd'],
-  ],
-  'sorted by its positions, and renumbered': [
-    z
-      .array(z.object({ kind: z.string(), at: z.int() }))
-      .transform((all) => all.toSorted((one, other) => one.at - other.at))
-      .transform((all) => all.map((line, at) => ({ ...line, at }))),
-    [1, 0, 2].map((at) => ({ kind: at < 2 ? 'image' : 'text', at, by: 'abc'.charAt(at) })),
-    [],
-    ['a', 'b', 'c'],
-  ],
-  'with a minimum length, sorted with ties': [
-    z
-      .array(z.object({ id: z.int(), rank: z.int(), unit: z.string().toLowerCase() }))
-      .min(2)
-      .transform((all) => all.toSorted((one, other) => one.rank - other.rank)),
-    [5, 1, 5].map((rank, id) => ({ id, rank, unit: 'KG', by: 'abc'.charAt(id) })),
-    [],
-    ['b', 'a', 'c'],
-  ],
-  'filtered by a value with a default': [
-    amounts.transform((all) => all.filter(({ n }) => n > 0)),
-    [
-      { sku: 'a', n: 0, by: 'ann' },
-      { sku: 'a', n: 2, by: 'bob' },
-      { sku: 'c', by: 'cy' },
-    ],
-    [],
-    ['bob', 'cy'],
-  ],
-  'whose optional values are changed': [
-    z.array(z.object({ is: z.string(), debit: amount.optional(), credit: amount.optional() })),
-    [
-      { is: 'EUR', debit: '9.50', by: 'ann' },
-      { is: 'EUR', credit: '3.00', by: 'bob' },
-    ],
-    [],
-    ['ann', 'bob'],
-  ],
-  'whose values are all changed': [
-    mails,
-    [
-      { to: 'BOB', by: 'bob' },
-      { to: 'ANN', by: 'ann' },
-    ],
-    [],
-    ['bob', 'ann'],
-  ],
-  'with a random default': [
-    z.array(z.object({ to: z.string().toLowerCase(), id: z.number().default(Math.random) })),
-    [
-      { to: 'BOB', by: 'bob' },
-      { to: 'ANN', by: 'ann' },
-    ],
-    [],
-    ['bob', 'ann'],
-  ],
-  'filtered by null': [
-    z
-      .array(z.object({ url: z.string().nullable() }))
-      .transform((all) => all.filter(({ url }) => url)),
-    [
-      { url: null, by: 'ann' },
-      { url: 'b', by: 'bob' },
-    ],
-    [],
-    ['bob'],
-  ],
-  'sorted by an optional value': [
-    z
-      .array(z.object({ sku: z.string(), rank: z.int().optional() }))
-      .transform((all) => all.toSorted((one, other) => (one.rank ?? 9) - (other.rank ?? 9))),
-    [{ sku: 'a', by: 'ann' }],
-    [{ sku: 'a', rank: 1 }],
-    [undefined, 'ann'],
-  ],
-  'whose members know different keys': [
-    media,
-    [
-      { is: 'image', caption: 'A', by: 'ann' },
-      { is: 'video', caption: 'B', by: 'bob' },
-    ],
-    [],
-    ['ann', 'bob'],
-  ],
-} as const;
-
-const byRecipient = (one: { to: string }, other: { to: string }) => one.to.localeCompare(other.to);
-const shouted = ['BOB', 'ANN', ''].map((to) => ({ to, by: to }));
-const rearranged = {
-  sorts: mails.transform((all) => all.toSorted(byRecipient)),
-  filters: mails.transform((all) => all.filter(({ to }) => to !== '')),
+const amounts = z.array(z.object({ sku: z.string().toLowerCase(), n: z.int().default(1) }));
+const media = z.discriminatedUnion('is', [
+  z.object({ is: z.literal('image'), by: z.string() }),
+  z.object({ is: z.literal('video') }),
+]);
+const sold = [
+  { sku: 'B', n: 0, by: 'ann' },
+  { sku: 'A', by: 'bob' },
+];
+/** A schema, and a stored list in which it does not know the key `by`. */
+const lists: Record<string, readonly [z.ZodType<object[]>, object[], string?]> = {
+  'whose values change': [amounts, sold],
+  'that is sorted': [amounts.transform((all) => all.toSorted((a, b) => b.n - a.n)), sold],
+  'that is filtered': [amounts.transform((all) => all.filter(({ n }) => n > 0)), sold],
+  'of a union': [z.array(media), ['image', 'video'].map((is) => ({ is, by: 'ann' }))],
+  'of nested lists': [z.array(z.object({ all: amounts })), [{ all: sold }], 'all.by'],
 };
 
-for (const [what, lines] of Object.entries(rearranged))
-  testWithSpace(
-    `a schema that changes all elements and ${what} them loses no entries`,
-    async (t, space) => {
-      const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
-      await space.put(['cart', 1, shouted]);
-      const cart = await space.read(Cart.where());
-      t.regex((await mismatchOf(t, () => space.put(cart))).message, /would lose stored keys/);
-      await space.put(['cart', 1, shouted.map(({ to }) => ({ to }))]);
-      await t.notThrowsAsync(space.put(await space.read(Cart.where())));
-    },
-  );
-
-testWithSpace(
-  'a schema that gives an element the value of another one does not give it its entries',
-  async (t, space) => {
-    const lines = z
-      .array(z.object({ to: z.string().toLowerCase(), n: z.int() }))
-      .transform((all) => all.filter(({ n }) => n > 0));
-    const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
-    await space.put(['cart', 1, ['bob', 'BOB', 'CY'].map((to, n) => ({ to, n, by: to }))]);
+for (const [what, [lines, stored, key = 'by']] of Object.entries(lists))
+  testWithSpace(`a list ${what} keeps its unknown keys, or is refused`, async (t, space) => {
+    const box = z.object({ lines, note: z.string().optional() });
+    const Cart = await space.define('cart', { fields: { id: m.int, box }, ...byId });
+    await space.put(['cart', 1, { lines: stored }]);
     const cart = await space.read(Cart.where());
-    t.regex((await mismatchOf(t, () => space.put(cart))).message, /would lose stored keys/);
-  },
-);
-
-testWithSpace(
-  'a schema that renumbers a list gives no entries to another element',
-  async (t, space) => {
-    const lines = z
-      .array(z.object({ to: z.string().toLowerCase(), at: z.int() }))
-      // This also rejects each element alone.
-      .min(2)
-      .transform((all) => all.toSorted(byRecipient).map((line, at) => ({ ...line, at })));
-    const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
-    await space.put(['cart', 1, ['BOB', 'ANN'].map((to, at) => ({ to, at, by: to }))]);
-    const cart = await space.read(Cart.where());
-    t.regex((await mismatchOf(t, () => space.put(cart))).message, /would lose stored keys/);
-  },
-);
-
-testWithSpace(
-  'a program that changes all elements of a sorted list mixes up no entries',
-  async (t, space) => {
-    const fields = { id: m.int, lines: rearranged.sorts };
-    const Cart = await space.define('cart', { fields, ...byId });
-    await space.put(['cart', 1, ['ann', 'bob'].map((to) => ({ to, by: to }))]);
-    const { lines } = await space.read(Cart.where());
-    const changed = lines.map((line, at) => ({ ...line, to: at === 0 ? 'ZED' : 'AMY' }));
-    const error = await mismatchOf(t, () => space.put(Cart({ id: 1, lines: changed })));
-    t.regex(error.message, /would lose stored keys/);
-  },
-);
-
-testWithSpace(
-  'another sorted list does not make the order of a list uncertain',
-  async (t, space) => {
-    const lines = z.object({ mails, ranks: z.array(z.int()).transform((all) => all.toSorted()) });
-    const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
-    await space.put(['cart', 1, { mails: shouted, ranks: [1, 2] }]);
-    await space.put(await space.read(Cart.where()));
-    const [, , stored] = await space.read(['cart', 1, m.record({})]);
-    t.like(stored, { mails: shouted.map(({ to, by }) => ({ to: to.toLowerCase(), by })) });
-  },
-);
-
-for (const [what, [schema, stored, appended, owners]] of Object.entries(lists))
-  testWithSpace(`unknown entries keep their element in a list ${what}`, async (t, space) => {
-    const Cart = await space.define('cart', { fields: { id: m.int, lines: schema }, ...byId });
-    await space.put(['cart', 1, stored]);
-    const { lines } = await space.read(Cart.where());
-    await space.put(Cart({ id: 1, lines: [...lines, ...appended] as never }));
-    const [, , now] = await space.read(['cart', 1, m.listOf(m.record({}))]);
-    t.deepEqual(
-      now.map((each) => each['by']),
-      [...owners],
-    );
+    const read = cart.box.lines;
+    const longer = [...read, ...read].map((line) => ({ ...line }));
+    const writes = [
+      () => space.put(Cart({ ...cart, box: { lines: [] } })),
+      () => space.put(Cart({ id: 1, box: { lines: longer } })),
+      () => space.update(Cart.where({ id: 1 }), { box: { lines: longer } }),
+    ];
+    for (const write of writes) {
+      const { field, message } = await mismatchOf(t, write);
+      t.is(field, 'box.lines');
+      t.regex(
+        message,
+        new RegExp(`lose the key ${key}: add that key to the schema, or use a loose`),
+      );
+    }
+    await space.put(Cart({ ...cart, box: { lines: structuredClone(read), note: 'paid' } }));
+    t.deepEqual(await space.get('cart', 1), ['cart', 1, { lines: stored, note: 'paid' }]);
+    const Mail = await space.define('mail', { fields: { box } });
+    await space.write(Mail({ box: cart.box }));
+    t.deepEqual(await space.read(['mail', m.any]), ['mail', structuredClone(cart.box)]);
   });
+
+testWithSpace('a list that is changed in place is refused too', async (t, space) => {
+  const lines = z.array(z.object({ at: z.coerce.date() }));
+  const Cart = await space.define('cart', { fields: { id: m.int, lines }, ...byId });
+  await space.put(['cart', 1, [{ at: '2027-01-01', by: 'ann' }]]);
+  const cart = await space.read(Cart.where());
+  cart.lines[0]?.at.setTime(5);
+  await mismatchOf(t, () => space.put(cart));
+});
+
+testWithSpace('a list can change if its schema strips no key', async (t, space) => {
+  const filtered = amounts.transform((all) => all.filter(({ n }) => n > 0));
+  const loose = z.array(z.looseObject({ sku: z.string() }));
+  const Cart = await space.define('cart', { fields: { id: m.int, filtered, loose }, ...byId });
+  await space.put(['cart', 1, [{ sku: 'A', n: 0 }, { sku: 'B', n: 2 }, { sku: 'C' }], sold]);
+  const cart = await space.read(Cart.where());
+  await space.put(Cart({ id: 1, filtered: cart.filtered.slice(1), loose: cart.loose.slice(1) }));
+  t.deepEqual(await space.get('cart', 1), ['cart', 1, [{ sku: 'c', n: 1 }], sold.slice(1)]);
+});
+
+testWithSpace('unknown keys survive by their path, also in new objects', async (t, space) => {
+  const site = z.object({ rooms: z.record(z.string(), z.object({ seats: z.int() })) });
+  const Office = await space.define('office', { fields: { id: m.int, site }, ...byId });
+  const [a, b] = [1, 2].map((floor) => ({ seats: 1, floor }));
+  await space.put(['office', 1, { rooms: { a, b }, city: 'Bonn' }]);
+  const office = await space.read(Office.where());
+  await space.put(Office({ ...office, site: { rooms: { a: { seats: 5 }, c: { seats: 6 } } } }));
+  const rooms = { a: { seats: 5, floor: 1 }, c: { seats: 6 } };
+  t.deepEqual(await space.get('office', 1), ['office', 1, { rooms, city: 'Bonn' }]);
+});
+
+testWithSpace('a copy that a step returns keeps what its tuple had', async (t, space) => {
+  const fields = { id: m.int, address: addresses.Zod, lines: amounts };
+  const Order = await space.define('order', { fields });
+  await space.define('order', { fields: { ...fields, buyer: m.nullable(m.string) }, version: 2 });
+  await space.writeMany([['order', 1, { ...address, floor: 3 }, sold, 'ann'], ['job']]);
+  const claim = await space.claim(['job']);
+  const copy = await claim.step('take', async () => ({ ...(await space.take(Order.where())) }));
+  await mismatchOf(t, () => space.write(Order({ id: 2, address, lines: copy.lines.slice(1) })));
+  await claim.complete([Order({ ...copy, address: { ...address, zip: '10115' } })]);
+  const moved = { ...address, zip: '10115', floor: 3 };
+  t.deepEqual(await space.read(['order', m.rest]), ['order', 1, moved, sold, 'ann']);
+});
+
+const counters = {
+  'a range': z.number().min(0).max(10),
+  'a refinement': z.int().refine((n) => n !== 11 && n !== -1),
+  Valibot: v.pipe(v.number(), v.minValue(0), v.maxValue(10)),
+};
+
+for (const [what, left] of Object.entries(counters))
+  testWithSpace(`no increment leaves a sum that ${what} rejects`, async (t, space) => {
+    const Stock = await space.define('stock', { fields: { id: m.int, left }, ...byId });
+    const one = Stock.where({ id: 1 });
+    await space.put(Stock({ id: 1, left: 8 }), { delayMs: 3_600_000 });
+    const twice = () =>
+      space.transact((tx) => {
+        tx.increment(one, 'left', 2);
+        tx.increment(one, 'left');
+      });
+    for (const call of [twice, () => space.increment(one, 'left', -9, { wait: true })])
+      t.regex((await mismatchOf(t, call)).message, /would become (11|-1), which does not fit/);
+    const sums = await Promise.all(
+      [1, 2, 3].map(() => space.increment(one, 'left').catch(({ reason }) => reason)),
+    );
+    t.deepEqual(new Set(sums), new Set([9, 10, 'FIELD_MISMATCH']));
+    t.is(await space.increment(Stock.where({ id: 2 }), 'left'), undefined);
+    const waiting = space.increment(Stock.where({ id: 2 }), 'left', 1, { wait: true });
+    await space.put(Stock({ id: 2, left: 3 }));
+    t.is(await waiting, 4);
+  });
+
+testWithSpace('an increment reads nothing if its template keeps it in range', async (t, space) => {
+  const fields = { id: m.int, a: z.int().min(0).default(0), b: counters.Valibot };
+  const Stock = await space.define('stock', { fields, ...byId });
+  await space.put(Stock({ id: 1, a: 1, b: 1 }));
+  let runs = 0;
+  const other = Promise.withResolvers<void>();
+  const read = Promise.withResolvers<void>();
+  const done = space.transact(async (tx) => {
+    runs += 1;
+    tx.increment(Stock.where({ id: 1 }), 'a', 5);
+    tx.increment(Stock.where({ id: 1, a: m.atLeast(2) }), 'a', -2);
+    tx.increment(Stock.where({ id: 1, b: m.atMost(9) }), 'b');
+    await tx.count(['other']);
+    read.resolve();
+    await other.promise;
+  });
+  await read.promise;
+  await space.put(Stock({ id: 1, a: 2, b: 2 }));
+  other.resolve();
+  await done;
+  t.deepEqual([runs, await space.get('stock', 1)], [1, ['stock', 1, 5, 3]]);
+});
+
+testWithSpace('an invalid record does not fail a listing, or its output', async (t, space) => {
+  const sizes = m.listOf(m.record({ bytes: m.bigint }));
+  const Box = await space.define('box', { fields: { n: z.int().min(0), sizes } });
+  await space.writeMany([
+    ['box', -1, [null, 'big', {}]],
+    ['box', 1, []],
+  ]);
+  const boxes = await space.readMany(Box.where(), { orderBy: 'n' });
+  t.is(JSON.stringify(boxes), '[{"n":-1,"sizes":[null,"big",{}]},{"n":1,"sizes":[]}]');
+  t.regex(inspect(boxes), /n: -1/);
+});
 
 testWithSpace('null clears an optional field, and a schema can replace it', async (t, space) => {
   const [due, count] = [z.coerce.date().optional(), z.coerce.number().optional()];
