@@ -32,7 +32,6 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
     'docs/development/conformance.md',
     'docs/development/consistency.md',
     'docs/development/cost-of-a-call.md',
-    'docs/development/mutants.md',
     ['Design of the SDK', 'client/DESIGN.md'],
     ['Decisions', 'docs/decisions/README.md'],
     'docs/glossary.md',
@@ -46,7 +45,7 @@ for (const path of guides())
   if (!listed.has(path)) (groups[sectionOf(path) ?? ''] ?? groups['Reference'])?.push(path);
 
 /** Large tables and source files would hide the pages that explain something. */
-const notSearched = /^docs\/development\/(conformance|files|mutants)\.md$|\.(ts|py|go)\.md$/;
+const notSearched = /^docs\/development\/(conformance|files)\.md$|\.(ts|py|go)\.md$/;
 
 function linkTo(path: string): string {
   return `/${siteName(path).replace(/(index)?\.md$/, '')}`;

@@ -1,8 +1,7 @@
-/** Writes the documentation page that lists how each mutant was killed. */
+/** Writes the report that lists how each mutant was killed. */
 
 import { type WorldName, worldNames } from '../worlds.ts';
 import type { Verdict } from './run.ts';
-import type { Mutant } from './table.ts';
 
 const titles: Readonly<Record<WorldName, string>> = {
   node: 'One node and its clients',
@@ -18,26 +17,7 @@ function cell(text: string): string {
 
 function rowOf({ mutant, outcome, seed, checker }: Verdict): string {
   const killer = outcome === 'killed' ? `${checker} | ${seed || '–'}` : `${outcome} | `;
-  return `${rowStart(mutant)} ${killer} |\n`;
-}
-
-/** What has killed a mutant. */
-export type Kill = Pick<Verdict, 'checker' | 'seed'>;
-
-/** The killed mutants of an earlier page, by the start of their rows. */
-export function killsIn(page: string): ReadonlyMap<string, Kill> {
-  const rows = page.matchAll(/^(\| .* \| [\w-]+ \|) ([^|]+) \| (\d+|–) \|$/gm);
-  return new Map(
-    Array.from(rows, ([, row = '', checker = '', seed]) => [
-      row,
-      { checker, seed: Number(seed) || 0 },
-    ]),
-  );
-}
-
-/** How a row of the page begins. */
-export function rowStart({ name, profile }: Mutant): string {
-  return `| ${cell(name)} | ${profile ?? 'any'} |`;
+  return `| ${cell(mutant.name)} | ${mutant.profile ?? 'any'} | ${killer} |\n`;
 }
 
 /** The findings of a run as Markdown, world by world. */
@@ -47,16 +27,12 @@ export function tableOf(verdicts: readonly Verdict[]): string {
   );
   let text = `# Mutants
 
-This page shows that the simulator finds bugs. Each row is a deliberate mistake in a copy of the build, most of
+This report shows that the simulator finds bugs. Each row is a deliberate mistake in a copy of the build, most of
 them known from other systems or papers. *Killed by* names the checker that reported it, and *seed* is a seed of
 the simulator that shows it. The correct build passes at the same seed. Seeds shift when the code changes. A row
 without a seed was killed by a test: either seeds hardly ever reach that mistake, or the search was cut short with
 \`--seconds\` and \`--tests\`. A *profile* is the kind of faults and calls that the
-seeds concentrate on. See [how consistency is tested](consistency.md#mutants). To write this page, run
-
-\`\`\`sh
-npm run mutants -- --table docs/development/mutants.md
-\`\`\`
+seeds concentrate on.
 `;
   for (const world of found) {
     const rows = verdicts.filter(({ mutant }) => (mutant.world ?? 'node') === world);

@@ -15,7 +15,7 @@ import { mergeMutants } from './merge-table.ts';
 import { partitionMutants } from './partition-table.ts';
 import { payoutMutants } from './payout-table.ts';
 import { raftMutants } from './raft-table.ts';
-import { killsIn, rowStart, tableOf } from './report.ts';
+import { tableOf } from './report.ts';
 import { shopMutants } from './shop-table.ts';
 import { splitMutants } from './split-table.ts';
 import { type Mutant, mutants } from './table.ts';
@@ -23,8 +23,10 @@ import { transactionMutants } from './transaction-table.ts';
 import { waitingMutants } from './waiting-table.ts';
 import { workflowMutants } from './workflow-table.ts';
 
-/** What killed the mutants before. Most seeds still do, which saves the search. */
-const earlier = killsIn(readFileSync(join(root, 'docs/development/mutants.md'), 'utf8'));
+const reportPath = join(root, 'build/mutants.md');
+const seedsPath = join(root, 'server/sim/mutants/seeds.json');
+/** For mutants that need a long search: a seed that kills them, or 0 if only a test does. Saves hours. */
+const knownSeeds: Record<string, number> = JSON.parse(readFileSync(seedsPath, 'utf8'));
 /** A mutant counts as alive after so many seeds, or after `--seconds`. */
 const seedsMax = 1_000;
 /** Seeds for the bare Raft core, each of which takes a hundredth of the time. */
@@ -98,13 +100,13 @@ class Copy {
     const key = `${world} ${profile}`;
     const rare = rareSeeds.get(key) ?? [];
     rareSeeds.set(key, rare);
-    const known = earlier.get(rowStart(mutant));
+    const known = knownSeeds[keyOf(mutant)];
     // The search has failed before, and takes much longer than the tests.
-    if (this.#options.tests && known?.seed === 0) {
+    if (this.#options.tests && known === 0) {
       const tested = await failTests(this.folder, testsBeside(mutant));
       if (tested.outcome === 'killed') return tested;
     }
-    for (const seed of new Set([...(known?.seed ? [known.seed] : []), ...rare.slice(-3)])) {
+    for (const seed of new Set([...(known ? [known] : []), ...rare.slice(-3)])) {
       const again = await this.#hunt({ world, seed, seeds: 1, profile });
       if (again.outcome === 'killed') return again;
     }
@@ -241,13 +243,13 @@ function rowOf({ mutant, outcome, seed, checker, message }: Verdict): string {
 
 const help = `
 A mutant is killed when a checker reports it. It has survived after ${seedsMax} seeds (${raftSeedsMax} in the
-Raft world) or --seconds. The exit code is 0 if all were killed, otherwise 1.
+Raft world) or --seconds. The exit code is 0 if all were killed, otherwise 1. The results are in build/mutants.md.
 
 Examples:
   $ npm run mutants                             # all mutants; takes hours if the simulation has changed
   $ npm run mutants -- --only 'returned|torn tail'
   $ npm run mutants -- --seconds 30 --tests     # a quick pass
-  $ npm run mutants -- --world raft --table docs/development/mutants.md # keeps the other rows
+  $ npm run mutants -- --world raft --save-seeds
   $ npm run mutants -- --world node --in cluster # node mutants in a cluster
 `;
 
@@ -256,14 +258,14 @@ function inWorld(mutant: Mutant, world: WorldName | undefined): Mutant {
   return world === undefined ? mutant : { name: mutant.name, edits: mutant.edits, world };
 }
 
-/** Mutants that did not run keep their verdicts of the earlier page. */
-function withEarlier(verdicts: readonly Verdict[], all: readonly Mutant[]): Verdict[] {
-  const fresh = new Map(verdicts.map((verdict) => [verdict.mutant, verdict]));
-  return all.flatMap((mutant) => {
-    const kill = earlier.get(rowStart(mutant));
-    const old = kill && { mutant, outcome: 'killed' as const, message: '', ...kill };
-    return fresh.get(mutant) ?? old ?? [];
-  });
+function keyOf({ name, profile }: Mutant): string {
+  return `${name} (${profile ?? 'any'})`;
+}
+
+function saveSeed({ mutant, seed }: Verdict): void {
+  if (seed === 0 || seed >= rareSeedMin) knownSeeds[keyOf(mutant)] = seed;
+  else delete knownSeeds[keyOf(mutant)];
+  writeFileSync(seedsPath, `${JSON.stringify(knownSeeds, undefined, 2)}\n`);
 }
 
 function countOf(text: string): number {
@@ -280,7 +282,7 @@ interface Options {
   readonly tests?: true;
   readonly world?: WorldName;
   readonly in?: WorldName;
-  readonly table?: string;
+  readonly saveSeeds?: true;
 }
 
 function parseOptions(): Options {
@@ -307,7 +309,7 @@ function parseOptions(): Options {
         worldNames,
       ),
     )
-    .option('--table <file>', 'write the results into this documentation page')
+    .option('--save-seeds', 'keep the seeds that needed a long search, in seeds.json')
     .addHelpText('after', help)
     .parse()
     .opts<Options>();
@@ -339,6 +341,7 @@ async function main(): Promise<number> {
   const chosen = waiting.length;
   const begunMs = Date.now();
   const verdicts: Verdict[] = [];
+  mkdirSync(dirname(reportPath), { recursive: true });
   const work = async (): Promise<void> => {
     const copy = new Copy(values);
     try {
@@ -346,9 +349,9 @@ async function main(): Promise<number> {
         const verdict = await copy.try(next);
         verdicts.push(verdict);
         process.stdout.write(rowOf(verdict));
-        // After each mutant, so that an interrupted run keeps its seeds.
-        if (values.table !== undefined)
-          writeFileSync(values.table, tableOf(withEarlier(verdicts, all)));
+        // After each mutant, so that an interrupted run keeps its results.
+        writeFileSync(reportPath, tableOf(verdicts));
+        if (values.saveSeeds && verdict.outcome === 'killed') saveSeed(verdict);
       }
     } finally {
       copy.remove();
