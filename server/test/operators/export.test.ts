@@ -118,13 +118,13 @@ test('lines that fail are reported and kept, and can be imported once the cause 
   const url = await startServer(t);
   const file = join(temporaryFolder(t), 'some jobs.ndjson');
   const line = (space: string, n: number): string => JSON.stringify({ space, tuple: ['n', n] });
-  const lines = [line('default', 1), line('absent', 2), line('default', 3), '{}'];
+  const lines = [line('default', 1), line('absent', 2), line('default', 3), line('absent', 4)];
   writeFileSync(file, `${lines.join('\n')}\n`);
   const stopped = await runCommand(['import', file, '-s', url]);
   t.is(stopped.code, 1);
   t.regex(stopped.out, /2 tuples imported, up to line 4; 2 lines failed, the first is line 2/);
   t.regex(stopped.out, /--after 4/);
-  t.is(readFileSync(`${file}.failed`, 'utf8'), `${lines[1]}\n{}\n`);
+  t.is(readFileSync(`${file}.failed`, 'utf8'), `${lines[1]}\n${lines[3]}\n`);
   const elsewhere = await runCommand(['import', file, '-s', url, '--into', 'absent']);
   const command = `continue with: tuplet import '${file}' -s ${url} --into absent --after 4\n`;
   t.true(elsewhere.out.endsWith(command), elsewhere.out);

@@ -1,4 +1,4 @@
-/** Imports a real export. Data moves between storage formats in such files, so they must stay readable. */
+/** Imports real exports. Data moves between storage formats in such files, so they must stay readable. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect, float, t as m, metaOf, Timestamp } from '@tuplet/client';
@@ -8,10 +8,14 @@ import { runCommand } from '../process/command.ts';
 import { repositoryRoot } from '../repository.ts';
 
 const file = join(repositoryRoot, 'server/test/tools/export-0.17.0.ndjson');
-const lines = readFileSync(file, 'utf8')
-  .trim()
-  .split('\n')
-  .map((line) => JSON.parse(line));
+const lines = linesIn(file);
+
+function linesIn(path: string) {
+  return readFileSync(path, 'utf8')
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line));
+}
 
 const node = await startRealTimeNode();
 const client = await connect(node.url);
@@ -108,17 +112,69 @@ test('imported schedules have their times, and a paused one stays paused', async
   t.truthy(schedules[0]?.next);
 });
 
-test('an export of 1.0.0-rc.1, which has no end mark, imports with a warning', async (t) => {
-  const old = join(repositoryRoot, 'server/test/tools/export-1.0.0-rc.1.ndjson');
-  const { code, out, said } = await runCommand(['import', old, '-s', node.url]);
-  t.deepEqual([code, out], [0, '4 tuples imported\n']);
-  t.regex(said.join('\n'), /has no end mark/);
-  const bank = client.space('bank');
-  const fields = { id: m.int, payer: m.string, payee: m.string };
-  t.like(await bank.definitions(), [{ fields: [{ name: 'id' }, { name: 'payer' }] }]);
-  const Transfer = await bank.define('transfer', { fields, key: 'id', unique: true });
-  t.like(await bank.get(Transfer, 1), { payer: 'ann', payee: 'bob' });
-  t.is(await bank.count(['job', 'dead'], { states: ['dead'] }), 1);
-  t.is(await (await bank.claim(['job', 'begun'])).step('quote', (): number => 0), 17);
-  t.like(await bank.schedules.list(), [{ name: 'nightly', tuple: ['report'] }]);
-});
+/** What a worker sees of each job in the exports of both release candidates: its state, ending and steps. */
+const exportedJobs = {
+  delayed: 'delayed',
+  'cancelled early': 'ready cancelled',
+  cancelled: 'ready cancelled charge rest',
+  failed: 'ready failed charge ship',
+  late: 'ready late charge rest',
+  dead: 'dead',
+  debounced: 'delayed',
+  begun: 'ready charge ship',
+  sleeps: 'delayed rest',
+  waits: 'ready first none',
+  'waits in a transaction': 'ready',
+};
+const releases = {
+  '1.0.0-rc.1': {
+    'debounced with steps': 'delayed',
+    'debounced with onDead': 'ready cancelled charge restarts',
+  },
+  '1.0.0-rc.2': {
+    'debounced with steps': 'ready charge tuplet/input restarts',
+    'debounced with onDead': 'ready charge tuplet/input restarts',
+    expired: 'ready expired charge rest',
+  },
+};
+
+for (const [version, ownJobs] of Object.entries(releases))
+  test(`an export of ${version} means the same after its import`, async (t) => {
+    const path = join(repositoryRoot, `server/test/tools/export-${version}.ndjson`);
+    const exported = linesIn(path);
+    const target = await startRealTimeNode();
+    t.teardown(() => target.close());
+    const { code, said } = await runCommand(['import', path, '-s', target.url]);
+    t.deepEqual([code, /has no end mark/.test(said.join())], [0, version === '1.0.0-rc.1']);
+    await using own = await connect(target.url);
+    const bank = own.space('bank');
+    t.like(await own.admin.describeSpace('bank'), {
+      spread: false,
+      maxErrors: 4,
+      maxTuples: 1_000,
+    });
+    const definitions = exported.flatMap(({ definition }) => definition ?? []);
+    t.deepEqual(await bank.definitions(), definitions.toReversed());
+    t.like(await bank.schedules.list(), [{ timeZone: 'Europe/Rome' }, { next: undefined }]);
+    const jobs = await bank.readMany(['job', m.string, m.int]);
+    const described = jobs.map((found) => {
+      const { state, job } = metaOf(found) ?? {};
+      const steps = [...(job?.steps.map(({ name }) => name) ?? []), ...(job?.begunSteps ?? [])];
+      const words = [state, job?.ending?.cause, ...steps, job?.restartsAt && 'restarts'];
+      return [found[1], words.filter(Boolean).join(' ')];
+    });
+    t.deepEqual(Object.fromEntries(described), { ...exportedJobs, ...ownJobs });
+    const begun = exported.find(({ tuple }) => tuple?.[1] === 'begun');
+    const claim = await bank.claim(['job', 'begun', 1]);
+    t.is(await claim.step('charge', (): string => 'charged twice'), 'paid');
+    t.is(await claim.step('ship', (key) => key), `${begun.id}-${Date.parse(begun.writtenAt)}-ship`);
+    // The debounced job ends its earlier run, and then waits for the delay of the put.
+    const runs: string[] = [];
+    const template = ['job', 'debounced with onDead', m.int] as const;
+    await using _worker = bank.worker(template, ([, , n]) => void runs.push(`ran ${n}`), {
+      onDead: () => void runs.push('undone'),
+    });
+    const next = await bank.read(template, { states: ['delayed'] });
+    t.deepEqual([runs, next[2]], [[version === '1.0.0-rc.1' ? 'undone' : 'ran 1'], 2]);
+    t.is(metaOf(next)?.job?.due?.toDate().getUTCFullYear(), 2106);
+  });

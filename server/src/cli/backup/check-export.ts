@@ -1,4 +1,4 @@
-/** Reads an export once before its import, so that an incomplete file imports nothing. */
+/** Reads an export once before its import, so that an incomplete or invalid file imports nothing. */
 
 import { randomUUID } from 'node:crypto';
 import { type FileHandle, open, rm } from 'node:fs/promises';
@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { BackupError } from '../../base/backup-error.ts';
 import { closeOnDispose, fileMode } from '../../node/system/make-folders.ts';
-import { type Counts, exportFormat } from './export-line.ts';
+import { type Counts, exportFormat, parseLine } from './export-line.ts';
 
 const chunkBytes = 65_536;
 /** Maximum number of tags in `lastLines`. Each costs a search in the target space. */
@@ -64,7 +64,7 @@ export async function* linesOf(input: FileHandle): AsyncGenerator<string> {
   if (line !== '') yield line;
 }
 
-/** Rejects with BackupError if the file is incomplete. It can have several exports, one after the other. */
+/** Rejects with BackupError if the file is incomplete, or has a line that `parseLine` rejects. It can have several exports, one after the other. */
 export async function checkExport(
   file: string,
   input: FileHandle,
@@ -108,6 +108,12 @@ export async function checkExport(
         lastLines.set(tag, text);
       if (counts) counts[kind] += 1;
       else isMarked = false;
+    }
+    try {
+      parseLine(text);
+    } catch (error) {
+      const advice = 'correct the line, or import with the version that wrote it';
+      throw refusal(`is invalid in line ${number}: ${(error as Error).message}`, advice);
     }
   }
   if (isEmpty) throw refusal('is incomplete: it is empty');

@@ -14,7 +14,7 @@ import { BackupError } from '../../base/backup-error.ts';
 import { readSome } from '../jobs/find.ts';
 import { definitionsWith } from '../language/definitions.ts';
 import { tupleStates } from '../language/output.ts';
-import { type ExportLine, parseLine } from './export-line.ts';
+import { parseLine } from './export-line.ts';
 
 /** See ImportOptions. */
 interface Target {
@@ -34,7 +34,7 @@ export async function checkDefinitions(
   definitionLines: readonly string[],
   { file, space: into, progress }: Target,
 ): Promise<void> {
-  const lines = parsed(definitionLines).filter((line) => line.kind === 'definition');
+  const lines = definitionLines.map(parseLine).filter((line) => line.kind === 'definition');
   /** The definitions of each target space, including those of earlier lines. */
   const known = new Map<string, readonly Known[]>();
   for (const { space: source, definition } of lines) {
@@ -68,7 +68,7 @@ export async function checkNotImported(
   tupleLines: readonly string[],
   { file, space: into, progress }: Target,
 ): Promise<void> {
-  for (const line of parsed(tupleLines)) {
+  for (const line of tupleLines.map(parseLine)) {
     if (line.kind !== 'tuple' || line.copy.original.id === undefined) continue;
     if (line.copy.tuple[0] === scheduleTag) continue;
     const space = client.space(into ?? line.space);
@@ -96,17 +96,6 @@ async function harmOf(space: Space, { tuple, original }: Copy): Promise<string |
     return originalId === original.id && `${writtenAt}` === `${original.writtenAt}`;
   });
   return isThere ? 'tuples of this file, which would be doubled' : undefined;
-}
-
-/** Skips invalid lines, which the import reports with their numbers. */
-function parsed(lines: readonly string[]): readonly ExportLine[] {
-  return lines.flatMap((line) => {
-    try {
-      return parseLine(line);
-    } catch {
-      return [];
-    }
-  });
 }
 
 function definitionsIn(space: Space): Promise<readonly TagDefinition[]> {

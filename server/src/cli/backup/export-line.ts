@@ -19,6 +19,7 @@ import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 import { reasonText } from '../../schema/job-reasons.ts';
 import type { Definition } from '../language/definitions.ts';
 import { valueFromJson, valueToJson } from '../language/value-json.ts';
+import { checkFields, migrated } from './export-fields.ts';
 
 export interface ExportedDefinition extends Definition {
   readonly tags: readonly Writable[];
@@ -205,21 +206,21 @@ function lineOf(content: object): string {
   return json.replaceAll('\u2028', '\\u2028').replaceAll('\u2029', '\\u2029');
 }
 
-/**
- * Parses a line. Throws an error with a message for the operator. `createSpace` checks the settings
- * of a space.
- */
+/** Parses a line. Throws an error with a message for the operator. */
 export function parseLine(text: string): ExportLine {
-  const { space, tuple, definition, ...others } = Object(JSON.parse(text));
+  const line = migrated(Object(JSON.parse(text)));
+  checkFields(line);
+  const { space, tuple, definition, ...others } = Object(line);
   if ('export' in others || 'end' in others) return { kind: 'mark' };
-  if (typeof space !== 'string') throw new TypeError('space is missing');
-  if (definition !== undefined)
-    return { kind: 'definition', space, definition: parseDefinition(definition) };
-  if (tuple === undefined) return { kind: 'space', space, settings: parseSettings(others) };
-  if (!Array.isArray(tuple)) throw new TypeError('tuple must be a list');
+  if (definition !== undefined) {
+    const tags = definition.tags.map(valueFromJson);
+    return { kind: 'definition', space, definition: { ...definition, tags } };
+  }
+  if (tuple === undefined) return { kind: 'space', space, settings: others };
   const { state, dead, deliveries, failures, crashes, reasons, steps, endingReason, trace } =
     others;
-  const timeIn = (name: string): Timestamp | undefined => parseTime(name, others[name]);
+  const timeIn = (name: string): Timestamp | undefined =>
+    others[name] && Timestamp.fromMilliseconds(Date.parse(others[name]));
   const original: Original = {
     id: others.id,
     state: dead === true ? 'dead' : state,
@@ -236,28 +237,12 @@ export function parseLine(text: string): ExportLine {
       begunSteps: others.begunSteps,
       canEnd: others.canEnd,
       restartsAt: timeIn('restartsAt'),
-      ending: endingReason && { cause: others.endingCause ?? 'cancelled', reason: endingReason },
+      ending:
+        endingReason === undefined
+          ? undefined
+          : { cause: others.endingCause ?? 'cancelled', reason: endingReason },
     },
     trace,
   };
   return { kind: 'tuple', space, copy: { tuple: tuple.map(valueFromJson), original } };
-}
-
-function parseDefinition(json: unknown): ExportedDefinition {
-  const { tags, ...options } = Object(json);
-  if (!Array.isArray(tags)) throw new TypeError('the tags of a definition must be a list');
-  return { ...options, tags: tags.map(valueFromJson) };
-}
-
-/** Older exports have `together`. Their tags can share a definition, so such a space must not be spread. */
-function parseSettings(json: unknown): SpaceSettings {
-  const { together, ...settings } = Object(json);
-  return together ? { ...settings, spread: false } : settings;
-}
-
-function parseTime(name: string, text: unknown): Timestamp | undefined {
-  if (text === undefined) return undefined;
-  const ms = typeof text === 'string' ? Date.parse(text) : Number.NaN;
-  if (Number.isNaN(ms)) throw new TypeError(`${name} must be a time in ISO 8601 format`);
-  return Timestamp.fromMilliseconds(ms);
 }

@@ -85,7 +85,7 @@ type PlacedCopy = readonly [place: number, copy: Copy];
 
 /**
  * Imports the file until its end, or until a batch has failed lines. Rejects if the file cannot be
- * read, and with BackupError if it is incomplete or does not fit its target.
+ * read, and with BackupError if it is incomplete or invalid, or does not fit its target.
  */
 export async function importFile(client: Client, options: ImportOptions): Promise<Imported> {
   const { file, after, progress, onWarning } = options;
@@ -177,16 +177,31 @@ async function importBatch(
   return fates;
 }
 
-/** An existing space, such as `default`, must have the same settings. Only `spread` can differ, because no tuple depends on it. */
-async function importSpace(
-  { admin }: Client,
-  name: string,
-  settings: SpaceSettings,
-): Promise<void> {
+const quotaNames = [
+  'maxTuples',
+  'maxBytes',
+  'maxWriteRate',
+  'maxReaderBytes',
+  'keepDone',
+  'maxDoneBytes',
+] as const;
+
+/**
+ * An existing space must have the same settings. Only `spread` can differ, because no tuple depends on it. It keeps
+ * its quotas, with a warning. But while it is empty, as `default` is in a new cluster, it gets those that it lacks.
+ */
+async function importSpace(client: Client, name: string, settings: SpaceSettings): Promise<void> {
+  const { admin } = client;
   try {
     await admin.createSpace(name, settings, { timeoutMs });
   } catch (error) {
     if (TupletError.from(error).reason !== 'SPACE_EXISTS') throw error;
+    const present = await admin.describeSpace(name, { timeoutMs });
+    const lacking = quotaNames.filter((quota) => settings[quota] && !present[quota]);
+    if (lacking.length > 0 && (await client.space(name).count()) === 0) {
+      const quotas = Object.fromEntries(lacking.map((quota) => [quota, settings[quota]]));
+      await admin.setSpaceQuotas(name, quotas, { timeoutMs });
+    }
     const { spread: _, ...others } = settings;
     await admin.createSpace(name, { ...others, ifNotExists: true }, { timeoutMs });
   }

@@ -82,8 +82,8 @@ function addImport(program: Command): void {
     .addHelpText(
       'after',
       `
-Requires admin rights. An incomplete file imports nothing. Nor does one that could double or replace tuples, unless
-you pass --after 0.
+Requires admin rights. A file that is incomplete, or has an unknown field or value, imports nothing. Nor does one that
+could double or replace tuples, unless you pass --after 0.
 
 Missing spaces and definitions are created, and expired tuples are skipped. A tag that has a
 definition keeps it. If its key is unique, a tuple replaces the one with the same key.

@@ -146,19 +146,48 @@ test('a pipe is checked like a file', async (t) => {
   t.deepEqual(written, [1, 2, 3]);
 });
 
-test('a line that cannot be parsed is reported as failed', async (t) => {
-  const client = clientOf(async () => undefined);
-  const deep = `{"space": "a", "tuple": ${'['.repeat(50_000)}${']'.repeat(50_000)}}\n`;
-  const done = await importFile(client, optionsOf(fileOf(t, `${numbered(1)}${deep}`)));
-  t.is(done.tuples, 1);
-  t.like(done.failure, { lines: 1, uncertain: 0, firstLine: 2 });
+test('an unknown field or value imports nothing, and is named with its line', async (t) => {
+  const client = clientOf(async () => t.fail('a tuple was written'));
+  const job = (fields: object): string => JSON.stringify({ space: 'a', tuple: ['b'], ...fields });
+  const invalid = {
+    'the field pausedAt is unknown': job({ pausedAt: 1 }),
+    'the field constructor is unknown': job({ constructor: 1 }),
+    'the field steps[0].wait.until is unknown': job({ steps: [{ name: 's', wait: { until: 1 } }] }),
+    'the field steps[0].wait is unknown': job({ steps: [{ name: 's', result: 1, wait: {} }] }),
+    'state must be "ready" or': job({ state: 'paused' }),
+    'endingCause must be "cancelled" or': job({ endingReason: 'no', endingCause: 'revoked' }),
+    'endingReason must be a string': job({ endingCause: 'cancelled' }),
+    'dead must be true or false': job({ dead: 'yes' }),
+    'replaced must be true or false': job({ replaced: 'no' }),
+    'delayEnd must be an ISO': job({ delayEnd: '2027-01-31T09:00' }),
+    'unknown kind of value $decimal': job({ tuple: [{ $decimal: '1' }] }),
+    'tuple must be a schedule': job({
+      tuple: ['tuplet/schedule', 'n', 1, 1_000, 'UTC', [], null, 1],
+    }),
+    'the field region is unknown': '{"space":"a","region":"eu"}',
+    'the field definition.rate.burst is unknown':
+      '{"space":"a","definition":{"tags":["b"],"rate":{"burst":1}}}',
+    'the field encrypted is unknown': '{"export":1,"encrypted":true}',
+    'space is missing': '{}',
+    'Maximum call stack': `{"space":"a","tuple":${'['.repeat(50_000)}${']'.repeat(50_000)}}`,
+  };
+  for (const [problem, line] of Object.entries(invalid)) {
+    const file = fileOf(t, `${numbered(1)}${line}`);
+    const { message } = await t.throwsAsync(importFile(client, optionsOf(file)));
+    t.true(message.startsWith(`${file} is invalid in line 2: ${problem}`), message);
+  }
 });
 
-test('an invalid line that the checks of the target read is reported with its number', async (t) => {
-  const client = clientOf(async () => undefined);
-  const invalid = '{"space": "a", "tuple": ["b"], "writtenAt": "never"}\n';
-  const done = await importFile(client, optionsOf(fileOf(t, `${numbered(1)}${invalid}`)));
-  t.like(done, { tuples: 1, failure: { lines: 1, firstLine: 2 } });
+test('an empty space gets the quotas that it lacks, and one in use keeps its own', async (t) => {
+  const { client, space } = await startHouse(t, { partitions: 1 });
+  await client.admin.setSpaceQuotas(space.name, { maxTuples: 7 });
+  const importing = (line: object) =>
+    importFile(client, optionsOf(fileOf(t, JSON.stringify({ space: space.name, ...line }))));
+  await importing({ maxTuples: 5, keepDone: 60_000 });
+  await space.write(['job']);
+  await importing({ maxWriteRate: 1 });
+  const quotas = { maxTuples: 7, keepDone: 60_000, maxWriteRate: 0 };
+  t.like(await client.admin.describeSpace(space.name), quotas);
 });
 
 test('an import divides a batch that is too much work for one call [10.15]', async (t) => {
