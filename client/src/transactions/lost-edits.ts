@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { warnOnce } from '../base/warn-once.ts';
 import { firstField, mismatchOf } from '../tuples/named-fields.ts';
+import { mapValues } from '../tuples/value.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -50,9 +51,8 @@ export class LostEdits {
 function copyOf<Type>(value: Type): Type {
   if (Array.isArray(value)) return value.map(copyOf) as Type;
   if (typeof value !== 'object' || value?.constructor !== Object) return value;
-  return Object.fromEntries(
-    Object.entries(value).map(([key, each]) => [key, copyOf(each)]),
-  ) as Type;
+  // The spread keeps the unknown keys that a record carries, or the copy would differ.
+  return { ...value, ...mapValues(value as Fields, copyOf) };
 }
 
 function isSame(one: unknown, other: unknown): boolean {

@@ -374,6 +374,18 @@ testWithSpace('a copy that a step returns keeps what its tuple had', async (t, s
   t.deepEqual(await space.read(['order', m.rest]), ['order', 1, moved, sold, 'ann']);
 });
 
+testWithSpace('unknown keys do not count as a lost edit', async (t, space) => {
+  const warnings: string[] = [];
+  const listener = ({ message }: Error) => warnings.push(message);
+  process.on('warning', listener);
+  t.teardown(() => process.off('warning', listener));
+  const Site = await space.define('site', { fields: { address: addresses.Zod } });
+  await space.write(['site', { ...address, floor: 3 }]);
+  await space.transact((tx) => tx.read(Site.where()));
+  await space.count();
+  t.notRegex(warnings.join(), /tag "site"/);
+});
+
 const counters = {
   'a range': z.number().min(0).max(10),
   'a refinement': z.int().refine((n) => n !== 11 && n !== -1),
