@@ -1,6 +1,6 @@
 /** Converts between objects with named fields and the lists that the server stores. */
 
-import { inspect, isDeepStrictEqual } from 'node:util';
+import { isDeepStrictEqual } from 'node:util';
 import { isDate } from 'node:util/types';
 import {
   encodeTemplate,
@@ -287,7 +287,7 @@ function markInvalid(tuple: Fields, name: string, stored: Value, error: TupletEr
       }),
     );
   // A field that is called toJSON has priority.
-  for (const key of [inspect.custom, 'toJSON'])
+  for (const key of [Symbol.for('nodejs.util.inspect.custom'), 'toJSON'])
     if (!Object.hasOwn(tuple, key))
       Object.defineProperty(tuple, key, { value: printable, writable: true, configurable: true });
 }
