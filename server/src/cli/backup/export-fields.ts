@@ -153,8 +153,10 @@ export function checkFields(line: Json): void {
   }
 }
 
-/** Converts the fields that only 1.0.0-rc.1 writes. Its exports have no mark, so each line is judged alone. */
+/** Converts what only the release candidates of 1.0 write. Exports of rc.1 have no mark, so each line is judged alone. */
 export function migrated(line: Json): Json {
+  if ('definition' in line)
+    return { ...line, definition: withEffectiveOptions(line['definition']) };
   if (!('tuple' in line)) {
     if (!('together' in line)) return line;
     // Tags that were together can share a definition, which a spread space forbids.
@@ -169,6 +171,20 @@ export function migrated(line: Json): Json {
   };
   flag(replaced, 'replaced');
   return replaced ? replacedJob(job) : job;
+}
+
+/** `define` refuses options that compare the jobs of a key, if each key has only one. */
+function withEffectiveOptions(options: unknown): unknown {
+  const {
+    ordered: _ordered,
+    fair: _fair,
+    weights: _weights,
+    concurrency,
+    ...others
+  } = Object(options);
+  if (others.unique !== true || others.tags?.length !== 1) return options;
+  const { perKey: _perKey, ...limits } = Object(concurrency);
+  return Object.keys(limits).length === 0 ? others : { ...others, concurrency: limits };
 }
 
 /**

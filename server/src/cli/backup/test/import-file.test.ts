@@ -178,6 +178,15 @@ test('an unknown field or value imports nothing, and is named with its line', as
   }
 });
 
+test('a definition loses only the options that have no effect on a unique key', async (t) => {
+  const { client, space } = await startHouse(t, { partitions: 1 });
+  const kept = { tags: ['doc'], key: 1, unique: true, concurrency: { total: 2 }, version: 1 };
+  const concurrency = { total: 2, perKey: 1 };
+  const definition = { ...kept, ordered: true, fair: true, weights: { ann: 2 }, concurrency };
+  await importFile(client, optionsOf(fileOf(t, JSON.stringify({ space: space.name, definition }))));
+  t.deepEqual(await space.definitions(), [kept]);
+});
+
 test('an empty space gets the quotas that it lacks, and one in use keeps its own', async (t) => {
   const { client, space } = await startHouse(t, { partitions: 1 });
   await client.admin.setSpaceQuotas(space.name, { maxTuples: 7 });
