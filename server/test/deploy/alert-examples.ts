@@ -57,6 +57,7 @@ export const firing: Readonly<Record<string, Readonly<Record<string, string>>>> 
       TupletMemoryNearlyFull: 'MEMORY_NEARLY_FULL',
       TupletDiskSlow: 'SLOW_FSYNC',
       TupletClockJump: 'CLOCK_JUMP',
+      TupletJobsBlocked: 'JOBS_BLOCKED',
       TupletNoRoom: 'NO_ROOM',
       TupletCannotSplit: 'CANNOT_SPLIT',
       TupletLinkCut: 'LINK_CUT',

@@ -250,6 +250,19 @@ groups:
           summary: "{{ $labels.name }} reports replicas for which no node has room."
           description: "A drain does not finish, or partitions have too few replicas."
           runbook: docs/reference/alerts.md#tupletnoroom
+      - alert: TupletJobsBlocked
+        expr: |-
+          max without (process) (tuplet_alarm{kind="JOBS_BLOCKED"} == 1)
+          * on (namespace, job, instance) group_left (name)
+            topk by (namespace, job, instance) (1,
+              label_replace(last_over_time(tuplet_node_info[15m]), "name", "$1", "machine", "(.+)"))
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} has jobs that wait for room."
+          description: "A space has reached twice its quota, or a full node has used its reserve. Jobs that need more room have stopped. Nothing is lost."
+          runbook: docs/reference/alerts.md#tupletjobsblocked
       - alert: TupletCannotSplit
         expr: |-
           max without (process) (tuplet_alarm{kind="CANNOT_SPLIT"} == 1)

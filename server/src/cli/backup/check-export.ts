@@ -87,7 +87,7 @@ export async function checkExport(
     if (line === undefined) throw refusal(`is incomplete or damaged: line ${number} is not JSON`);
     isEmpty = false;
     if ('export' in line) {
-      if (line.export !== exportFormat)
+      if (line.export !== exportFormat && line.export !== 1)
         throw refusal(`has the unknown format ${line.export}`, 'use the version that wrote it');
       if (counts) throw refusal(`is incomplete: the end mark is missing before line ${number}`);
       counts = { spaces: 0, definitions: 0, tuples: 0 };

@@ -97,9 +97,10 @@ const definition = object(
 );
 const definitionLine = object({ space: text, definition }, 'space');
 
-const returnedStep = object({ name: text, result: value }, 'name');
+const anyStep = { name: text, undoes: flag, inner: flag };
+const returnedStep = object({ ...anyStep, result: value }, 'name');
 const otherStep = object(
-  { name: text, tuples: listOf(list), wait: object({ template: text, count }) },
+  { ...anyStep, tuples: listOf(list), wait: object({ template: text, count }) },
   'name',
 );
 
@@ -111,6 +112,9 @@ const tupleLine = object(
     writtenAt: time,
     leaseEnd: time,
     delayEnd: time,
+    waitName: text,
+    waitUntil: time,
+    waitEnd: time,
     state: oneOf('ready', 'handed', 'claimed', 'delayed', 'waiting', 'dead'),
     dead: flag,
     deliveries: count,

@@ -36,7 +36,8 @@ export type ExportLine =
 /** How many lines of each kind an export has. */
 export type Counts = Record<'spaces' | 'definitions' | 'tuples', number>;
 
-export const exportFormat = 1;
+/** 1.0.0-rc.2 writes and reads only format 1, and would ignore the newer fields. */
+export const exportFormat = 2;
 
 /** The first line. It promises an end mark. */
 export const startLine: string = lineOf({ export: exportFormat });
@@ -82,6 +83,7 @@ export function tupleLine(space: string, stored: Uint8Array, tuple: LoadedTuple)
     writtenAt: timeOf(tuple.writtenAtMs),
     leaseEnd: timeOf(tuple.leaseEndMs),
     delayEnd: state === 'delayed' ? timeOf(tuple.dueMs) : undefined,
+    waitEnd: state === 'waiting' ? timeOf(tuple.dueMs) : undefined,
     ...(state === 'dead' ? { dead: true } : state !== 'ready' && state !== 'prepared' && { state }),
     deliveries: deliveries || undefined,
     failures: failures || undefined,
@@ -94,8 +96,10 @@ export function withJob(line: string, job: SnapshotJob | undefined): string {
   const { crashes, reasons, failedAtMs, ending, trace } = job;
   const begun = job.steps.filter(({ isOpen }) => isOpen).map(({ name }) => name);
   const steps = job.steps.filter(({ isOpen }) => !isOpen).map(stepToJson);
+  const tuple = JSON.parse(line);
   return lineOf({
-    ...JSON.parse(line),
+    ...tuple,
+    ...waitOf(job, tuple.state === undefined && !tuple.dead),
     crashes: crashes || undefined,
     reasons: reasons.length > 0 ? reasons.map(reasonText) : undefined,
     failedAt: timeOf(failedAtMs),
@@ -109,8 +113,18 @@ export function withJob(line: string, job: SnapshotJob | undefined): string {
   });
 }
 
-function stepToJson({ name, result, tuples, wait }: StoredStep): object {
-  if (result !== undefined) return { name, result: valueToJson(decodeValue(result)) };
+/** The step that a job waits or sleeps in. One that it must begin again counts too, because it keeps its timeout. */
+function waitOf({ wait, redrivenWait }: SnapshotJob, isReady: boolean): object | undefined {
+  if (redrivenWait !== undefined && isReady)
+    return { state: 'waiting', waitName: redrivenWait.name, waitEnd: timeOf(redrivenWait.dueMs) };
+  if (!wait?.name) return undefined;
+  const late = wait.hasTimedOut && { waitEnd: timeOf(Date.now()) };
+  return { waitName: wait.name, waitUntil: timeOf(wait.untilMs), ...late };
+}
+
+function stepToJson({ name, result, tuples, wait, undoes, inner }: StoredStep): object {
+  if (result !== undefined)
+    return { name, result: valueToJson(decodeValue(result)), undoes, inner };
   const awaited = wait?.template
     ? { template: btoa(wait.template), count: wait.count }
     : wait && {};
@@ -118,14 +132,16 @@ function stepToJson({ name, result, tuples, wait }: StoredStep): object {
     name,
     tuples: tuples?.length ? tuples.map(fieldsOf) : undefined,
     wait: awaited,
+    undoes,
+    inner,
   };
 }
 
 function parseStep(json: unknown): Step {
-  const { name, result, tuples, wait } = Object(json);
-  if (result !== undefined) return { name, result: valueFromJson(result) as Step['result'] };
+  const { result, tuples, wait, ...step } = Object(json);
+  if (result !== undefined) return { ...step, result: valueFromJson(result) as Step['result'] };
   return {
-    name,
+    ...step,
     result: undefined,
     tuples: tuples?.map((fields: unknown[]) => fields.map(valueFromJson)),
     wait: wait
@@ -147,6 +163,7 @@ export function withEffect(line: string, job: SnapshotJob | undefined, effect: E
     state: undefined,
     dead: undefined,
     delayEnd: undefined,
+    waitEnd: undefined,
     failures: undefined,
     deliveries: undefined,
   };
@@ -229,7 +246,8 @@ export function parseLine(text: string): ExportLine {
     deliveries,
     failures,
     job: {
-      due: timeIn('delayEnd'),
+      due: timeIn(state === 'waiting' ? 'waitEnd' : 'delayEnd'),
+      wait: others.waitName && { name: others.waitName, until: timeIn('waitUntil') },
       crashes,
       reasons,
       failedAt: timeIn('failedAt'),

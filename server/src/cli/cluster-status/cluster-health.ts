@@ -50,6 +50,7 @@ const warnings: ReadonlySet<string> = new Set([
   'VERSION_MISMATCH',
   'DISK_NEARLY_FULL',
   'MEMORY_NEARLY_FULL',
+  'JOBS_BLOCKED',
   'CANNOT_SPLIT',
   'CPU_STARVED',
   'SLOW_FSYNC',

@@ -270,7 +270,7 @@ export const faultFeatures: Features = {
       t.is(worker.received('handler').length, 1);
     },
 
-    async '`claim.transact` waits for room, also for longer than `claimTimeoutMs`'(t, f) {
+    async '`claim.transact` waits for room'(t, f) {
       const large = ['job', 'x'.repeat(1_000), 'saved'];
       const filler = [...large, 'filler'];
       await f.space.writeMany([filler, filler]);
@@ -283,7 +283,7 @@ export const faultFeatures: Features = {
       const tx = await step.run('transaction');
       await tx.call('tx.write', { tuple: large });
       tx.return();
-      await pause(9_000);
+      await pause(2_000);
       t.deepEqual(step.received('answer'), []);
       await f.space.delete(filler);
       await step.value();

@@ -5,7 +5,7 @@ import type { RequestRejection } from '../../../schema/rejections.ts';
 import { jobsWork } from '../../partition/jobs/job-work.ts';
 import { batches } from '../../partition/store/batches.ts';
 import type { Row } from '../../partition/store/rows.ts';
-import { rejectionOfGrowth } from '../context/admission.ts';
+import { lackOfRoom, rejectionOfGrowth } from '../context/admission.ts';
 import { growthOfJobs } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 
@@ -39,7 +39,7 @@ export class RoomWaiters {
     for (const row of rows.values().take(jobsPerCheckMax)) {
       const { tuples = 0, bytes = 0 } = state.jobs.of(row).lacks ?? {};
       const sum = { tuples: granted.tuples + tuples, bytes: granted.bytes + bytes };
-      const rejection = this.#rejectionOf(space, sum);
+      const rejection = bytes === 0 ? this.#shortage(space) : this.#rejectionOf(space, sum);
       if (rejection === undefined) {
         granted = sum;
         const [tuple, revision] = [state.tuples.idOf(row), state.tuples.rows.revision(row)];
@@ -52,6 +52,15 @@ export class RoomWaiters {
         { kind: 'settle', operation: undefined, space, claims },
         () => undefined,
       );
+  }
+
+  /** A job that needs an unknown amount waits until most of the reserve is free. */
+  #shortage(space: SpaceId): RequestRejection | undefined {
+    const { ports, limits, budgets } = this.#context;
+    const newWork = { ...growthOfJobs(space, { tuples: 1, bytes: 1 }), hasJob: false };
+    if (ports.exceedsQuota(space)) return ports.overQuota(newWork);
+    const isShort = ports.usedReserveBytes() > limits.workReserveBytes / 2;
+    return (isShort ? lackOfRoom(this.#context) : undefined) ?? budgets.rejectionOfSteps(space);
   }
 
   #rejectionOf(space: SpaceId, room: Room): RequestRejection | undefined {

@@ -53,7 +53,11 @@ function waitOf(original: Original, isDelayed: boolean, revision: LogIndex): Par
   const { waitName: name, untilMs, dueMs, isWaiting } = original;
   if (name === undefined) return {};
   const isDated = untilMs !== undefined || undefined;
-  if (isWaiting) return { isResuming: true, redrivenWait: { name, dueMs, isDated } };
+  if (isWaiting)
+    return {
+      isResuming: true,
+      redrivenWait: { name, dueMs: dueMs === untilMs ? undefined : dueMs, isDated },
+    };
   const wait = {
     kind: 'wait',
     name,
