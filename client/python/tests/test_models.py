@@ -8,7 +8,6 @@ import sys
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
-from functools import cached_property
 from typing import Annotated, Any, Literal
 from uuid import UUID, uuid4
 
@@ -24,12 +23,12 @@ from pydantic import (
     RootModel,
     create_model,
     field_validator,
-    model_validator,
 )
 
 import tuplet
 import tuplet.sync
 from tuplet import TupletError, where
+from tuplet._models import dumped
 
 NOW = datetime(2027, 1, 5, tzinfo=UTC)
 
@@ -229,15 +228,6 @@ async def test_a_job_is_dead_at_once_if_a_class_rejects_what_it_waited_for(space
         assert await space.read(("job",), states=["dead"], wait=30)
 
 
-async def test_events_continue_after_one_that_the_class_rejects(space, cls):
-    events = await space.notify(where(cls))
-    await space.put(("ride", 3, -5.0, "open", []))
-    await space.put(cls(id=4, km=1))
-    with pytest.raises(TupletError, match=REASONS[cls]):
-        await anext(events)
-    assert (await anext(events)).tuple == cls(id=4, km=1)
-
-
 async def test_a_step_returns_models_and_keeps_fields_that_they_do_not_know(space):
     results = []
 
@@ -306,26 +296,6 @@ class Street(BaseModel):
     name: str
 
 
-class Route(BaseModel):
-    id: int
-    streets: list[Street]
-
-
-async def test_a_nested_model_keeps_the_keys_that_it_lacks(space):
-    await space.define(Route, key="id", unique=True)
-    await space.put(("route", 1, [{"name": "Markt", "floor": 3}]))
-    route = await space.get(Route, 1)
-    assert route == Route(id=1, streets=[Street(name="Markt")])
-    assert route.model_dump() == {"id": 1, "streets": [{"name": "Markt"}]}
-    route.streets[0] = route.streets[0].model_copy(update={"name": "Ring"})
-    await space.put(route)
-    assert await space.get("route", 1) == ("route", 1, [{"name": "Ring", "floor": 3}])
-    Sign = create_model("Sign", street=(Street, ...))
-    await space.define(Sign)
-    await space.write(Sign(street=route.streets[0]))
-    assert await space.read(("sign", dict)) == ("sign", {"name": "Ring"})
-
-
 class Road(Street):
     pass
 
@@ -348,9 +318,10 @@ async def test_a_value_that_would_come_back_changed_is_not_stored(space, hint, v
     await space.define(Item)
     with pytest.raises(TupletError, match="field it of Item (would be read back|is invalid)"):
         await space.write(Item(it=value))
+    await space.write(stored := ("item", dumped(value)))
     with pytest.raises(TupletError, match="field it of Item (would be read back|is invalid)"):
         await space.update(where(Item), it=value)
-    assert await space.count() == 0
+    assert await space.read_many((...,)) == [stored]
 
 
 async def test_a_decimal_is_not_sorted_as_text(space):
@@ -367,165 +338,12 @@ async def test_a_decimal_is_not_sorted_as_text(space):
             await space.read_many(where(Order), order_by=field_path)
 
 
-class Line(BaseModel):
-    n: int
-    note: str | None = None
-
-    @cached_property
-    def double(self):
-        return 2 * self.n
-
-    @model_validator(mode="before")
-    @classmethod
-    def migrate(cls, given):
-        return {**given, "n": given["count"]} if "count" in given else given
-
-
-@pytest.mark.parametrize(
-    "arrange, names",
-    [(lambda x: sorted(x, key=lambda line: line.n), ["ann", "bob"]), (lambda x: x[-1:], ["ann"])],
-)
-async def test_unknown_and_missing_keys_stay_with_their_element(space, arrange, names):
-    Cart = create_model("Cart", id=int, lines=Annotated[list[Line], AfterValidator(arrange)])
-    await space.define(Cart, key="id", unique=True)
-    lines = {"bob": {"n": 2, "by": "bob"}, "ann": {"n": 1, "by": "ann"}}
-    await space.put(("cart", 1, list(lines.values())))
-    cart = await space.get(Cart, 1)
-    assert cart.lines[0].double == 2
-    for write in (
-        lambda: space.put(cart),
-        lambda: space.update(where(Cart, id=1), lines=cart.lines),
-    ):
-        await write()
-        assert await space.get("cart", 1) == ("cart", 1, [lines[name] for name in names])
-
-
-async def test_unknown_keys_of_changed_elements_need_a_certain_order(space):
-    Mail = create_model("Mail", to=Annotated[str, AfterValidator(str.lower)])
-    by_name = AfterValidator(lambda mails: sorted(mails, key=lambda mail: mail.to))
-    ranks = Annotated[list[int], AfterValidator(sorted)]
-    Kept = create_model("Kept", id=int, mails=list[Mail], ranks=ranks)
-    Sorted = create_model("Sorted", id=int, mails=Annotated[list[Mail], by_name], ranks=ranks)
-    for model in (Kept, Sorted):
-        await space.define(model, key="id", unique=True)
-        mails = [{"to": x, "by": x} for x in ("BOB", "ANN")]
-        await space.put((model.__name__.lower(), 1, mails, [1, 2]))
-    await space.put(await space.get(Kept, 1))
-    assert [each["by"] for each in (await space.get("kept", 1))[2]] == ["BOB", "ANN"]
-    with pytest.raises(TupletError, match="would lose stored keys"):
-        await space.put(await space.get(Sorted, 1))
-
-
-async def test_unknown_keys_do_not_follow_a_position_that_a_validator_renumbers(space):
-    Mail = create_model("Mail", to=Annotated[str, AfterValidator(str.lower)], at=int)
-
-    def renumbered(mails):
-        in_order = sorted(mails, key=lambda mail: mail.to)
-        return [mail.model_copy(update={"at": at}) for at, mail in enumerate(in_order)]
-
-    Cart = create_model("Cart", id=int, mails=Annotated[list[Mail], AfterValidator(renumbered)])
-    await space.define(Cart, key="id", unique=True)
-    mails = [{"to": to, "at": at, "by": to} for at, to in enumerate(("BOB", "ANN"))]
-    await space.put(("cart", 1, mails))
-    with pytest.raises(TupletError, match="would lose stored keys"):
-        await space.put(await space.get(Cart, 1))
-
-
-async def test_unknown_keys_follow_a_sort_with_ties_that_is_renumbered(space):
-    Line = create_model("Line", id=str, rank=int, at=int)
-
-    def renumbered(lines):
-        in_order = sorted(lines, key=lambda line: line.rank)
-        return [line.model_copy(update={"at": at}) for at, line in enumerate(in_order)]
-
-    Cart = create_model("Cart", id=int, lines=Annotated[list[Line], AfterValidator(renumbered)])
-    await space.define(Cart, key="id", unique=True)
-    lines = [{"id": id, "rank": int(id == "b"), "at": at, "by": id} for at, id in enumerate("abc")]
-    await space.put(("cart", 1, lines))
-    await space.put(await space.get(Cart, 1))
-    assert [line["by"] for line in (await space.get("cart", 1))[2]] == ["a", "c", "b"]
-
-
-async def test_elements_that_differ_only_in_their_renumbered_position_keep_their_keys(space):
-    Line = create_model("Line", rank=int, at=int)
-
-    def renumbered(lines):
-        in_order = sorted(lines, key=lambda line: line.rank)
-        return [line.model_copy(update={"at": at}) for at, line in enumerate(in_order)]
-
-    Cart = create_model("Cart", id=int, lines=Annotated[list[Line], AfterValidator(renumbered)])
-    await space.define(Cart, key="id", unique=True)
-    lines = [{"rank": rank, "at": at, "by": "abc"[at]} for at, rank in enumerate((2, 1, 1))]
-    await space.put(("cart", 1, lines))
-    await space.put(await space.get(Cart, 1))
-    assert [line["by"] for line in (await space.get("cart", 1))[2]] == ["b", "c", "a"]
-
-
-async def test_unknown_keys_do_not_follow_a_value_that_a_validator_gives_another_element(space):
-    Line = create_model("Line", to=Annotated[str, AfterValidator(str.lower)], n=int)
-    filled = AfterValidator(lambda lines: [line for line in lines if line.n > 0])
-    Cart = create_model("Cart", id=int, lines=Annotated[list[Line], filled])
-    await space.define(Cart, key="id", unique=True)
-    lines = [{"to": to, "n": n, "by": to} for to, n in (("bob", 0), ("BOB", 1))]
-    await space.put(("cart", 1, lines + [{"to": "CY", "n": 2, "by": "CY"}]))
-    with pytest.raises(TupletError, match="would lose stored keys"):
-        await space.put(await space.get(Cart, 1))
-
-
-async def test_unknown_keys_follow_a_sort_with_ties_in_a_list_with_a_minimum_length(space):
-    Line = create_model("Line", id=int, rank=int, unit=Annotated[str, AfterValidator(str.lower)])
-    by_rank = AfterValidator(lambda lines: sorted(lines, key=lambda line: line.rank))
-    Cart = create_model("Cart", id=int, lines=Annotated[list[Line], Field(min_length=2), by_rank])
-    await space.define(Cart, key="id", unique=True)
-    ranks = enumerate((5, 1, 5))
-    lines = [{"id": id, "rank": rank, "unit": "KG", "by": "abc"[id]} for id, rank in ranks]
-    await space.put(("cart", 1, lines))
-    await space.put(await space.get(Cart, 1))
-    assert [line["by"] for line in (await space.get("cart", 1))[2]] == ["b", "a", "c"]
-
-
-async def test_unknown_keys_follow_a_float_that_was_stored_as_an_int(space):
-    Offer = create_model("Offer", price=float)
-    by_price = AfterValidator(lambda offers: sorted(offers, key=lambda offer: offer.price))
-    Sale = create_model("Sale", id=int, offers=Annotated[list[Offer], by_price])
-    await space.define(Sale, key="id", unique=True)
-    offers = [{"price": 20, "by": "bob"}, {"price": 9.5, "by": "ann"}]
-    await space.put(("sale", 1, offers))
-    await space.put(await space.get(Sale, 1))
-    assert await space.get("sale", 1) == ("sale", 1, offers[::-1])
-
-
-async def test_unknown_keys_stay_in_place_if_optional_values_are_converted(space):
-    Entry = create_model("Entry", user=str, debit=(float | None, None), credit=(float | None, None))
-    Book = create_model("Book", id=int, entries=list[Entry])
-    await space.define(Book, key="id", unique=True)
-    entries = [{"user": "u", "debit": "9", "by": "ann"}, {"user": "u", "credit": "3", "by": "bob"}]
-    await space.put(("book", 1, entries))
-    await space.put(await space.get(Book, 1))
-    assert [each["by"] for each in (await space.get("book", 1))[2]] == ["ann", "bob"]
-
-
-async def test_no_hidden_attribute_becomes_an_extra_field(space):
-    class Open(BaseModel, extra="allow", validate_assignment=True):
-        city: str
-        note: str | None = None
-
-    Visit = create_model("Visit", place=Open)
-    await space.define(Visit)
-    await space.write(("visit", {"city": "Bonn"}))
-    visit = await space.read(where(Visit))
-    visit.place.city = "Bern"
-    assert visit.model_dump() == {"place": {"city": "Bern", "note": None}}
-
-
-async def test_a_migration_drops_only_its_own_key(space):
-    Cart = create_model("Cart", id=int, line=Line)
-    await space.define(Cart, key="id", unique=True)
-    await space.put(("cart", 1, {"count": 1, "by": "ann"}))
-    cart = await space.get(Cart, 1)
-    cart.line.n = 2
-    await space.put(cart)
-    assert await space.get("cart", 1) == ("cart", 1, {"n": 2, "by": "ann"})
+async def test_a_decimal_matches_with_any_trailing_zeros(space):
+    Item = create_model("Item", price=(Decimal, ...))
+    await space.define(Item)
+    await space.write_many([Item(price=x) for x in ("20", "20.00", "2E+1", "200", "0.0")])
+    counts = [await space.count(where(Item, price=Decimal(x))) for x in ("20.0", "0", "2")]
+    assert counts == [3, 1, 0]
 
 
 async def test_a_step_keeps_a_taken_model_that_it_could_not_write(space):

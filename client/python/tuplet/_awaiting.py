@@ -19,8 +19,9 @@ _unawaited: ContextVar[set[Any] | None] = ContextVar("unawaited", default=None)
 def must_await(cls: C) -> C:
     """Notes each call of a public async method until it begins."""
     for name, method in vars(cls).copy().items():
-        # A heartbeat in another task or thread can call `extend` just as its handler returns.
-        if inspect.iscoroutinefunction(method) and not name.startswith("_") and name != "extend":
+        # Another task or thread can call these just as its handler returns.
+        is_exempt = name.startswith("_") or name in ("extend", "wait_lost")
+        if inspect.iscoroutinefunction(method) and not is_exempt:
             # The mark lets mocks see that the wrapper is async.
             setattr(cls, name, inspect.markcoroutinefunction(_noted(method)))
     return cls

@@ -10,7 +10,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from datetime import datetime
 from functools import cached_property, partial
 from typing import Any, Generic, NamedTuple, TypeAlias, TypedDict, TypeVar, Unpack, overload
@@ -36,6 +36,7 @@ from ._values import (
     first_of,
     is_tuple,
     plain_tuple,
+    seconds_of,
     template_of,
     tuple_of,
     value_of,
@@ -85,8 +86,8 @@ class Claim(Generic[T]):
         ending: in `on_dead`, why the job ends early.
         lost: set if the claim was lost, so its results will be rejected. If its tuple was
             deleted, `lost.reason` is TUPLE_DELETED, and `lost.message` says why.
-            If its job was cancelled, the reason is JOB_CANCELLED. Without a worker, only a step or
-            another call of the claim notices the loss.
+            If its job was cancelled, the reason is JOB_CANCELLED. Without a worker, only
+            `wait_lost`, a step or another call of the claim notices the loss.
     """
 
     def __init__(
@@ -114,6 +115,7 @@ class Claim(Generic[T]):
         if job.HasField("ending"):
             self.ending = Ending(names("EndingCause")[job.ending.cause], job.ending.reason)
         self.lost: TupletError | None = None
+        self._is_lost = asyncio.Event()
         self._space = space
         self._stored = stored
         self._claim_token = claim_token_of(stored)
@@ -241,6 +243,24 @@ class Claim(Generic[T]):
         if self._options.HasField("timeout") or not self._can_store:
             await self._continue(extend=duration_of(seconds))
 
+    async def wait_lost(self, wait: Seconds | None = None) -> TupletError | None:
+        """Waits until the job is cancelled or the claim is lost, and returns `lost`.
+
+        A cancel lets a running step finish, so a long step can await this to stop early. Returns
+        None if that does not happen within `wait`.
+        """
+        if self._stream:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(None if wait is None else seconds_of(wait)):
+                    await self._is_lost.wait()
+        elif not self.lost:
+            watch = self._space._send("WatchClaim", claim=self._claim_token, wait=wait)
+            if (error := await error_in(watch)) and not _is_loss(error):
+                raise error
+            if error and not self._has_ended:
+                self._lose(error)
+        return self.lost
+
     @overload
     async def complete(self, results: Iterable[Fields] = ()) -> None: ...
     @overload
@@ -302,6 +322,7 @@ class Claim(Generic[T]):
 
     async def _suspend(self, wait: dict[str, Any]) -> None:
         """Lets the job wait without its worker, and ends the handler (decision 0034)."""
+        self._run.check_can_wait()
         reply = self._end(wait_for=wait)
         # Before the answer, so that no other task of the handler sees an ordinary error.
         self._is_suspended = True
@@ -467,8 +488,12 @@ class Claim(Generic[T]):
             if self._is_suspended:
                 raise Suspended
             if _is_loss(error) and not self.lost:
-                self.lost = error
+                self._lose(error)
             raise error
+
+    def _lose(self, why: TupletError) -> None:
+        self.lost = why
+        self._is_lost.set()
 
     @contextmanager
     def _storing(self) -> Iterator[None]:
@@ -564,6 +589,7 @@ class SyncClaim(Generic[T]):
 
     sleep = blocking(Claim.sleep)
     extend = blocking(Claim.extend)
+    wait_lost = blocking(Claim.wait_lost)
     fail = blocking(Claim.fail)
     release = blocking(Claim.release)
 

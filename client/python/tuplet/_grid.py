@@ -7,16 +7,19 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Generic, NamedTuple
 
 from ._awaiting import must_await
+from ._checked_changes import needs_read
 from ._contract import TupletError, log, names, number
 from ._kinds import definitions_of
 from ._named import (
     T,
+    accepted,
     as_key,
     as_update,
     compared_path,
     declared_tag,
     defined,
     is_type,
+    names_of,
     normalized,
     path_of,
 )
@@ -29,9 +32,9 @@ from ._values import (
     Tag,
     Template,
     duration_of,
+    listed_tuple,
     max_of,
     plain,
-    plain_tuple,
     search_of,
     states_of,
     tag_value,
@@ -61,7 +64,7 @@ class Queries(ABC):
 
         For a key of several fields, pass a list of their values.
         """
-        return (await self.get_many(tag, [key]))[0]
+        return accepted((await self.get_many(tag, [key]))[0])
 
     async def get_many(self, tag: Tag[T], keys: Sequence[Any]) -> list[T | None]:
         """Like `get`, but reads up to 1,000 keys atomically. Returns a tuple or None for each."""
@@ -119,7 +122,7 @@ class Queries(ABC):
         return plain(answer.value) if answer.HasField("value") else None
 
     def _decode(self, stored: Any, source: Template[T] | Tag[T]) -> T:
-        return plain_tuple(stored.tuple, source)
+        return listed_tuple(stored.tuple, source)
 
     @abstractmethod
     async def _call(self, method: str, **request: Any) -> Any: ...
@@ -192,7 +195,8 @@ class Grid(SpaceCalls, Queries):
         )
         answer = await self._call("Define", definition=definition)
         if is_type(tag):
-            defined.add(tag)
+            keys = {normalized(each).partition(".")[0] for each in _listed(key)}
+            defined[tag] = {x for at, x in enumerate(names_of(tag), 1) if keys & {x, str(at)}}
         if answer.HasField("newer"):
             text = "space %s keeps its newer definition %s; to replace it, pass version %d"
             log.warning(text, self.name, _plain_definition(answer.newer), answer.newer.version + 1)
@@ -236,9 +240,16 @@ class Grid(SpaceCalls, Queries):
 
         All other fields stay, and so do its lease, and the state, delay, failures and steps of a
         job. Raises ROUTE_CHANGES if the key would change. Waits for a claimed tuple like `put`.
+
+        Raises FIELD_MISMATCH if the class of the template would reject the result. If only the
+        whole tuple can tell, the call is a transaction that reads it first.
         """
+        change = update_of(template, {**(values or {}), **named})
         try:
-            await self._change(update_of(template, {**(values or {}), **named}))
+            if needs_read(template, change):
+                await self._change_in_turn(template, change, None)
+            else:
+                await self._change(change)
         except TupletError as error:
             if error.reason != "CONDITION_FAILED":
                 raise
@@ -255,15 +266,18 @@ class Grid(SpaceCalls, Queries):
     ) -> Any:
         """Adds `delta` to a field of a match. Returns the sum, or None if no tuple matches.
 
+        The class of the template checks the result, as in `update`.
+
         Args:
             wait: True to wait until a tuple matches and earlier waiters are served, or how long to
                 wait for that. If you cancel the call while it waits, it changes nothing.
         """
         change = increment_of(template, field, delta, wait is not False)
         try:
-            if wait is False:
+            if wait is False and not needs_read(template, change):
                 return plain((await self._change(change)).sum)
-            return plain((await self._change_in_turn(change, None if wait is True else wait)).sum)
+            limit = None if isinstance(wait, bool) else wait
+            return await self._change_in_turn(template, change, limit)
         except TupletError as error:
             if error.reason not in ("CONDITION_FAILED", "TUPLE_MISSING"):
                 raise
@@ -285,14 +299,16 @@ class Grid(SpaceCalls, Queries):
         """
         search = search_of(template, states, order_by, descending)
         answer = await self._call("Read", limit=max_of(limit), page_token=cursor or "", **search)
-        tuples = [plain_tuple(each.tuple, template) for each in answer.found]
+        tuples = [listed_tuple(each.tuple, template) for each in answer.found]
         return Page(tuples, answer.next_page_token or None)
 
     @abstractmethod
     async def _change(self, change: dict[str, Any]) -> Any: ...
 
     @abstractmethod
-    async def _change_in_turn(self, change: dict[str, Any], wait: Seconds | None) -> Any: ...
+    async def _change_in_turn(
+        self, template: Template, change: dict[str, Any], wait: Seconds | None
+    ) -> Any: ...
 
 
 def put_of(

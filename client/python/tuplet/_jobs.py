@@ -16,7 +16,7 @@ from ._values import (
     Seconds,
     Template,
     duration_of,
-    plain_tuple,
+    listed_tuple,
     states_of,
     template_of,
     tuple_of,
@@ -259,7 +259,7 @@ class Schedules:
 def finished_job(job: Any, template: Template[T] = ()) -> FinishedJob[T]:
     return FinishedJob(
         id=job.stored.tuple_id,
-        tuple=plain_tuple(job.stored.tuple, template),
+        tuple=listed_tuple(job.stored.tuple, template),
         outcome=names("JobOutcome")[job.outcome],
         written_at=job.stored.written_at.ToDatetime(UTC),
         ended_at=job.ended_at.ToDatetime(UTC),

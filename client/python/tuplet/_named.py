@@ -5,20 +5,29 @@ import dataclasses
 import inspect
 import unicodedata
 from annotationlib import Format
+from decimal import MAX_PREC, Context, Decimal
 from functools import cache
 from typing import Any, Generic, TypeGuard, TypeVar
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
-from ._contract import TupletError
+from ._contract import TupletError, message
 from ._kinds import check_condition
-from ._models import dumped, is_decimal, is_model, remember, stored_field, stored_model, validated
+from ._models import dumped, is_decimal, is_model, validated
+from ._rejected import Rejected, accepted_fields, guarded_attribute, guarded_model
+from ._write_back import note_read, stored_field, stored_model, unchecked_model, values_read
 
 T = TypeVar("T", default=Any)
 """The class of a tuple. Any for a plain one."""
 T_co = TypeVar("T_co", default=Any, covariant=True)
 
-defined: WeakSet[type] = WeakSet()
-"""The classes that a server has accepted. Another one could have its fields in the wrong order."""
+# By default, a Decimal has up to 28 digits.
+_ZEROS_MAX = 40
+
+defined: WeakKeyDictionary[type, set[str]] = WeakKeyDictionary()
+"""The classes that a server has accepted, with the names of their key fields.
+
+Another class could have its fields in the wrong order.
+"""
 
 
 class Where(Generic[T_co]):
@@ -50,8 +59,22 @@ def where(cls: type[T], /, **conditions: Any) -> Where[T]:
     fields = {position_of(cls, name): as_key(cls, each) for name, each in conditions.items()}
     for position, condition in fields.items():
         check_condition(cls, position, condition)
+    for name, each in conditions.items():
+        # A key stays one value, because it decides about the partition.
+        if isinstance(each, Decimal) and is_model(cls) and name not in defined.get(cls, ()):
+            fields[position_of(cls, name)] = _equal_to(each)
     leading = (fields.get(position, Any) for position in range(1, max(fields, default=0) + 1))
     return Where(cls, (tag_of(cls), *leading, ...))
+
+
+def _equal_to(number: Decimal) -> Any:
+    """Matches the strings of a number with any trailing zeros: 20 is equal to 20.00."""
+    sign, digits, exponent = number.normalize(Context(MAX_PREC)).as_tuple()
+    texts = {str(number)}
+    if isinstance(exponent, int):  # It is finite.
+        texts |= {str(Decimal((sign, digits + (0,) * n, exponent - n))) for n in range(_ZEROS_MAX)}
+    values = [{"string_value": text} for text in sorted(texts)]
+    return message("tuplet.v1.Matcher")(any_of={"values": values})
 
 
 def is_type(tag: object) -> TypeGuard[type]:
@@ -142,23 +165,28 @@ def step_values(instance: Any) -> list[Any]:
 
     A step may have taken it.
     """
+    cls = class_of(instance)
+    if rejected_in(instance):
+        read = unchecked_model(instance, cls) if is_model(cls) else fields_by_name(instance)
+        values = (each.value if isinstance(each, Rejected) else each for each in read.values())
+        return [*values, *newer_fields(instance)]
     try:
         return stored_values(instance)
     except TupletError:
-        cls, read = class_of(instance), getattr(instance, "_tuplet_read", None)
-        if read is None or validated(cls, dumped(read)) != instance:
+        stored = values_read(instance)
+        if stored is None or validated(cls, stored) != instance:
             raise
-        return [*(read[name] for name in names_of(cls)), *newer_fields(instance)]
+        return [*(stored.get(name) for name in names_of(cls)), *newer_fields(instance)]
 
 
 def stored_values(instance: Any) -> list[Any]:
     """The fields after the tag. Raises FIELD_MISMATCH if the class would reject them in a read."""
-    cls = class_of(instance)
+    cls = class_of(accepted(instance))
     if is_model(cls):
-        values = stored_model(instance)
+        values = stored_model(instance, cls)
     else:
         _check_post_init(cls, values := fields_by_name(instance))
-    return [*(values[name] for name in names_of(cls)), *newer_fields(instance)]
+    return [*(values.get(name) for name in names_of(cls)), *newer_fields(instance)]
 
 
 def as_found(fields: Any, source: object) -> Any:
@@ -167,14 +195,22 @@ def as_found(fields: Any, source: object) -> Any:
     return fields if cls is None else as_instance(cls, fields)
 
 
-def as_instance(cls: type, fields: tuple[Any, ...]) -> Any:
+def as_listed(fields: Any, source: object) -> Any:
+    """Like `as_found`, but if the class rejects the tuple, only the use of a bad field raises."""
+    cls = type_of(source)
+    return fields if cls is None else as_instance(cls, fields, is_listed=True)
+
+
+def as_instance(cls: type, fields: tuple[Any, ...], is_listed: bool = False) -> Any:
     """An older tuple can have fewer fields, and a newer one more."""
     names = names_of(cls)
     values = {**dict.fromkeys(names), **dict(zip(names, fields[1:]))}
-    return instance_of(cls, values, fields[len(names) + 1 :], fields)
+    return instance_of(cls, values, fields[len(names) + 1 :], fields, is_listed)
 
 
-def instance_of(cls: type, values: dict[str, Any], newer: tuple[Any, ...], stored: Any) -> Any:
+def instance_of(
+    cls: type, values: dict[str, Any], newer: tuple[Any, ...], stored: Any, is_listed: bool
+) -> Any:
     """If the class rejects the values, raises FIELD_MISMATCH with `stored` as its `tuple`."""
     newer = newer if any(each is not None for each in newer) else ()
     try:
@@ -184,18 +220,49 @@ def instance_of(cls: type, values: dict[str, Any], newer: tuple[Any, ...], store
         model = validated(cls, values)
     except TupletError as error:
         error.tuple = stored
-        raise
-    # `model_copy` keeps these attributes, and `==` ignores them.
-    if dumped(model, cls) != values:
-        remember(model, "_tuplet_read", values)  # See `step_values`.
+        if not is_listed:
+            raise
+        if not is_model(cls):
+            return _dataclass(cls, _with_rejected(cls, values, values, error), newer)
+        model = guarded_model(cls, _with_rejected(cls, values, accepted_fields(cls, values), error))
+    note_read(model, cls, values)
+    # `model_copy` keeps this attribute, and `==` ignores it.
     if newer:
         vars(model)["_tuplet_newer"] = newer
     return model
 
 
+def _with_rejected(
+    cls: type, values: dict[str, Any], passed: dict[str, Any], error: TupletError
+) -> dict[str, Any]:
+    """If only a check of the whole tuple has failed, any field but its key can be the bad one."""
+    names = set(names_of(cls))
+    bad = names - passed.keys() or names - defined.get(cls, set()) or names
+    return {
+        name: Rejected(error.message, values.get(name), error.tuple)
+        if name in bad
+        else passed[name]
+        for name in names_of(cls)
+    }
+
+
+def rejected_in(found: Any) -> Rejected | None:
+    """A bad field of a result of `as_listed`."""
+    values = fields_by_name(found).values() if class_of(found) is not type(found) else ()
+    return next((each for each in values if isinstance(each, Rejected)), None)
+
+
+def accepted(found: T) -> T:
+    """Raises FIELD_MISMATCH if a result of `as_listed` has a bad field."""
+    if rejected := rejected_in(found):
+        raise rejected.error()
+    return found
+
+
 def _dataclass(cls: type, values: dict[str, Any], newer: tuple[Any, ...] = ()) -> Any:
     """No constructor runs, because it could change the stored values."""
-    instance: Any = object.__new__(_carrying(cls, newer) if newer else cls)
+    is_plain = not newer and not any(isinstance(each, Rejected) for each in values.values())
+    instance: Any = object.__new__(cls if is_plain else _carrying(cls, newer))
     for name in names_of(cls):
         object.__setattr__(instance, name, values.get(name))
     return instance
@@ -215,12 +282,12 @@ def _check_post_init(cls: type, values: dict[str, Any]) -> None:
 
 
 def class_of(value: Any) -> Any:
-    """The type of a value. For an instance with newer fields, that is the program's dataclass."""
+    """The type of a value. For an instance with newer or bad fields, that is the program's class."""
     return getattr(type(value), "_tuplet_class", type(value))
 
 
 def fields_by_name(instance: Any) -> dict[str, Any]:
-    return {name: getattr(instance, name) for name in names_of(class_of(instance))}
+    return {x: object.__getattribute__(instance, x) for x in names_of(class_of(instance))}
 
 
 def newer_fields(instance: Any) -> tuple[Any, ...]:
@@ -229,11 +296,18 @@ def newer_fields(instance: Any) -> tuple[Any, ...]:
 
 
 def _carrying(cls: type, newer: tuple[Any, ...]) -> type:
-    """A subclass that holds newer fields, because `dataclasses.replace` passes on only the class."""
+    """A subclass that holds newer fields, because `dataclasses.replace` passes on only the class.
+
+    It also guards the bad fields.
+    """
 
     def own(value: Any) -> Any:
-        is_carrier = class_of(value) is cls and newer_fields(value)
-        return _dataclass(cls, fields_by_name(value)) if is_carrier else value
+        if class_of(value) is not cls:
+            return value
+        instance: Any = object.__new__(cls)
+        for name, each in fields_by_name(value).items():
+            object.__setattr__(instance, name, each)
+        return instance
 
     members: dict[str, Any] = {
         "_tuplet_class": cls,
@@ -242,6 +316,8 @@ def _carrying(cls: type, newer: tuple[Any, ...]) -> type:
         "__module__": cls.__module__,
         "__qualname__": cls.__qualname__,
         "__hash__": cls.__hash__,
+        "__getattribute__": guarded_attribute,
+        "__repr__": lambda x: repr(own(x)),
         "__reduce__": lambda x: (_dataclass, (cls, fields_by_name(x), newer)),
     }
     # A dataclass compares only instances of exactly the same class.

@@ -17,7 +17,7 @@ from google.protobuf.message import DecodeError
 from ._awaiting import must_await
 from ._connection import Connection
 from ._contract import TupletError, message, names, number, pause_after
-from ._named import T, as_found
+from ._named import T, as_listed
 from ._space_calls import SpaceCalls
 from ._values import Template, plain_tuple, template_of
 
@@ -105,8 +105,7 @@ class Subscription(AsyncIterator[Event[T]]):
         event: Event = await anext(self._events)
         if not event.tuple:
             return event
-        # Outside the generator, so that the subscription continues after a FIELD_MISMATCH.
-        new, old = (each and as_found(each, self._template) for each in (event.tuple, event.old))
+        new, old = (each and as_listed(each, self._template) for each in (event.tuple, event.old))
         return replace(event, tuple=new, old=old)
 
     async def aclose(self) -> None:
@@ -182,9 +181,8 @@ async def _answers(client: Connection, request: Any) -> AsyncGenerator[Any]:
     )
     call = method(request, metadata=client._metadata())
     thread = ThreadPoolExecutor(1, "tuplet-notify")
-    loop = asyncio.get_running_loop()
     try:
-        while (each := await loop.run_in_executor(thread, next, call, None)) is not None:
+        while (each := await asyncio.wrap_future(thread.submit(next, call, None))) is not None:
             yield each
     except grpc.RpcError:
         pass

@@ -12,6 +12,7 @@ from typing import Any
 
 from ._connection import Connection
 from ._contract import TupletError, log, pause_after
+from ._lost_takes import awaited_take, is_abandoned, until_awaited
 from ._named import T
 from ._threads import delivery, wait_all
 from ._values import Seconds, duration_of, seconds_of
@@ -21,6 +22,10 @@ _WINDOW = 4_096
 _RECEIPTS_MAX = 1_000
 # A cancelled take waits this long until its tuple is back, so that the next call finds it.
 _RETURN_SECONDS = 1
+
+
+class _Abandoned(Exception):
+    """Nothing waits for the result of a take any more, so its tuples return."""
 
 
 class Session:
@@ -126,9 +131,18 @@ class Sessions:
         """Decodes each StoredTuple of a Take. After an error or a cancel, none is taken."""
         until = math.inf if wait is None else time.monotonic() + seconds_of(wait)
         end, failures = until + self._client._timeout, 0
+        task = awaited_take()
+
+        def deliver(stored: Any) -> T:
+            if task and is_abandoned(task):
+                raise _Abandoned
+            return decode(stored)
+
         while True:
             try:
-                return await self._attempt(request, decode, until, end)
+                return await self._attempt(request, deliver, until, end)
+            except _Abandoned:
+                pause = 0.0
             except TupletError as error:
                 if not error.retryable and error.reason != "SESSION_EXPIRED":
                     raise
@@ -137,6 +151,9 @@ class Sessions:
                     raise TupletError("DEADLINE", f"gave up: {error.message}", error.fix) from None
             await asyncio.sleep(pause)
             failures += 1
+            if task and is_abandoned(task):
+                await until_awaited(task)
+                end = max(end, time.monotonic() + self._client._timeout)
 
     def forget(self, claimed: Any) -> None:
         """Notes that the claim of a StoredTuple has ended."""
@@ -180,7 +197,7 @@ class Sessions:
                 self._ended(session)
             found = [] if error.definite and error.tuple is None else found
             raise
-        except asyncio.CancelledError:
+        except asyncio.CancelledError, _Abandoned:
             end = time.monotonic() + _RETURN_SECONDS
             raise
         finally:

@@ -27,6 +27,7 @@ from ._values import (
     limit_of,
     max_of,
     order_of,
+    plain,
     plain_tuple,
     search_of,
     seconds_of,
@@ -165,7 +166,8 @@ class Space(Grid):
         """Waits for a matching tuple, removes it and returns it. No other call gets the same tuple.
 
         If the call is cancelled, for example by `asyncio.timeout`, the tuple stays in the space.
-        It also stays if its class rejects it: the call then raises FIELD_MISMATCH.
+        It also stays if its class rejects it: the call then raises FIELD_MISMATCH. A task of this
+        call that `asyncio.wait` has left behind takes nothing until it is awaited again.
 
         Args:
             wait: return None if there is no match within this time. Default: no limit.
@@ -465,16 +467,23 @@ class Space(Grid):
         check_scope(self)
         return await self._commit({"changes": [change]})
 
-    async def _change_in_turn(self, change: dict[str, Any], wait: Seconds | None) -> Any:
+    async def _change_in_turn(
+        self, template: Template, change: dict[str, Any], wait: Seconds | None
+    ) -> Any:
+        """Makes a change in a transaction, which can wait and read. Returns an increment's sum."""
         check_scope(self)
-        answer = None
+        answer: Any = None
 
-        async def commit(_result: None, transaction: dict[str, Any]) -> None:
+        def add(tx: Transaction) -> Transaction:
+            tx._add(change, template)
+            return tx
+
+        async def commit(_result: Transaction, transaction: dict[str, Any]) -> None:
             nonlocal answer
             answer = await self._commit(transaction)
 
-        await transact(self, lambda tx: tx._add(change), wait, commit)
-        return answer
+        tx = await transact(self, add, wait, commit)
+        return plain(answer.sum) if answer.HasField("sum") else tx._sum
 
     async def wait_queues(
         self, template: Template | None = None, *, job: int | None = None, limit: int = 20

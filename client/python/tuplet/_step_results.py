@@ -18,6 +18,7 @@ from ._named import (
     instance_of,
     is_type,
     names_of,
+    rejected_in,
     step_values,
 )
 from ._values import Timestamp, plain, value_of
@@ -27,6 +28,8 @@ C = TypeVar("C", bound=type)
 _DATE, _ZONE = "tuplet/date", "tuplet/zone"
 _NAMED, _NAMES, _CLASS = "tuplet/tuple", "tuplet/names", "tuplet/class"
 _TUPLE, _BIGINT, _BUFFER = "tuplet/python-tuple", "tuplet/bigint", "tuplet/buffer"
+# Marks an instance that already had a bad field when its step returned it.
+_REJECTED = "tuplet/rejected"
 _MARKS = {_DATE, _NAMED, _TUPLE, _BIGINT, _BUFFER}
 
 _registered: WeakSet[type] = WeakSet()
@@ -59,7 +62,8 @@ def _wrapped(value: Any) -> Any:
                 " decorate it with @tuplet.step_result"
             )
         values = [declared_tag(cls), *step_values(value)]
-        return {_NAMED: _wrapped(values), _NAMES: names_of(cls), _CLASS: _path(cls)}
+        rejected = {_REJECTED: True} if rejected_in(value) else {}
+        return {_NAMED: _wrapped(values), _NAMES: names_of(cls), _CLASS: _path(cls), **rejected}
     if isinstance(value, Enum) or (isinstance(value, tuple) and hasattr(value, "_fields")):
         fix = "its value" if isinstance(value, Enum) else "a dataclass, a dict or a plain tuple"
         raise TypeError(f"a retry could not restore the {cls.__name__} of a step; return {fix}")
@@ -118,7 +122,7 @@ def _instance(record: dict[str, Any], needs_class: bool) -> Any:
     newer = values[len(names) :] if names == names_of(cls) else []
     known = {name: fields[name] for name in names_of(cls) if name in fields}
     try:
-        return instance_of(cls, known, tuple(newer), (tag, *values))
+        return instance_of(cls, known, tuple(newer), (tag, *values), _REJECTED in record)
     except TupletError:
         if needs_class:
             raise

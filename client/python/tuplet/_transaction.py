@@ -4,17 +4,20 @@ import asyncio
 import math
 import random
 import time
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, NoReturn, Protocol
 
 from ._awaiting import all_awaited, must_await
+from ._checked_changes import needs_read, result_of
 from ._contract import TupletError
 from ._failure import Discarded
 from ._grid import Queries, delete_of, increment_of, put_of, update_of
 from ._lost_edits import LostEdits
-from ._named import T
-from ._scopes import current_transaction
+from ._lost_takes import despite_cancel
+from ._named import T, accepted, names_of, type_of
+from ._scopes import current_handler, current_transaction
 from ._space_calls import SpaceCalls
 from ._threads import block_in, blocking, resolved
 from ._values import (
@@ -25,9 +28,9 @@ from ._values import (
     Template,
     duration_of,
     first_of,
+    listed_tuple,
     max_of,
     order_of,
-    plain_tuple,
     search_of,
     seconds_of,
     template_of,
@@ -68,6 +71,12 @@ class Transaction(Queries):
         self._loop = asyncio.get_running_loop()
         self._read_checks: list[bytes] = []
         self._changes: list[dict[str, Any]] = []
+        # The later changes with their conditions. A class may have to check them first.
+        self._unchecked: deque[tuple[dict[str, Any], Any]] = deque()
+        # By the id of each checked tuple: why its class rejects its latest state.
+        self._mismatches: dict[int, TupletError | None] = {}
+        # The result of the last checked increment.
+        self._sum: Any = None
         # The check of the last flush, and how many changes and checks the servers keep.
         self._flushed = b"", 0, 0
         # By the position of a change that can fail: its template or tuple.
@@ -96,14 +105,14 @@ class Transaction(Queries):
         answer = await self._call("Read", limit=1, will_wait=True, **search)
         if not answer.found:
             self._discard(_missing(template, answer.place))
-        return self._decode(answer.found[0], template)
+        return accepted(self._decode(answer.found[0], template))
 
     async def read_if_exists(
         self, template: Template[T], *, order_by: Field | None = None, descending: bool = False
     ) -> T | None:
         """Like `read`, but returns None instead of waiting."""
         found = await self.read_many(template, limit=1, order_by=order_by, descending=descending)
-        return found[0] if found else None
+        return accepted(found[0]) if found else None
 
     async def take(
         self, template: Template[T], *, order_by: Field | None = None, descending: bool = False
@@ -131,7 +140,8 @@ class Transaction(Queries):
         most = _ANSWER_MAX if limit is None else limit
         if not 0 <= min <= most:
             raise ValueError(f"min must be 0 to {most}, got {min}")
-        return await self._take(template, min, limit, order_of(template, order_by, descending))
+        order = order_of(template, order_by, descending)
+        return await self._take(template, min, limit, order, is_listed=True)
 
     async def retry(self) -> NoReturn:
         """Discards this run, and reruns the function when something that it read changes.
@@ -204,7 +214,7 @@ class Transaction(Queries):
     def increment(
         self, template: Template, field: Field, delta: float = 1, *, wait: bool = False
     ) -> None:
-        """Adds `delta` to a field of a match. It reads nothing, so it causes no conflict.
+        """Adds `delta` to a field of a match. It reads nothing, unless its class must check the result.
 
             tx.increment(tuplet.where(Stock, item=item, left=tuplet.at_least(1)), "left", -1)
 
@@ -222,9 +232,39 @@ class Transaction(Queries):
 
     def _add(self, change: dict[str, Any], condition: Template | Fields | None = None) -> None:
         self._check()
-        if condition is not None:
-            self._conditions[len(self._changes)] = condition
-        self._changes.append(change)
+        self._unchecked.append((change, condition))
+
+    async def _check_changes(self) -> None:
+        """Needs the lock. Each check reads its tuple as the earlier changes leave it."""
+        while self._unchecked:
+            change, condition = self._unchecked[0]
+            if needs_read(condition, change):
+                await self._check_change(change, condition)
+            if condition is not None:
+                self._conditions[len(self._changes)] = condition
+            self._changes.append(self._unchecked.popleft()[0])
+
+    async def _check_change(self, change: dict[str, Any], template: Template) -> None:
+        increment, cls = change.get("increment", {}), type_of(template)
+        will_wait = increment.get("will_wait", False)
+        # A read of one tuple need not return the oldest, which the change chooses.
+        amount = {"limit": 1, "will_wait": True} if will_wait else {"limit": 2}
+        answer = await self._read("Read", template=template_of(template), **amount)
+        if will_wait and not answer.found:
+            self._discard(_missing(template, answer.place))
+        for stored in answer.found[:1]:
+            # Only a debounced put can change a claimed job, and it wins unless the run has read it.
+            if answer.check and (run := current_handler.get()) and run.has_job(stored.tuple_id):
+                self._read_checks.pop()
+            key = stored.tuple_id or -len(self._changes)
+            try:
+                values = result_of(cls, change, stored)
+            except TupletError as error:
+                self._mismatches[key] = error
+            else:
+                self._mismatches[key] = None
+                names = dict(enumerate(names_of(cls), 1))
+                self._sum = values.get(names.get(increment.get("field_index", 0), ""))
 
     def _decode(self, stored: Any, source: Template[T] | Tag[T]) -> T:
         fields = self._note(stored, source)
@@ -232,7 +272,7 @@ class Transaction(Queries):
         return fields
 
     def _note(self, stored: Any, source: Template[T] | Tag[T]) -> T:
-        fields = plain_tuple(stored.tuple, source)
+        fields = listed_tuple(stored.tuple, source)
         self._found[id(fields)] = fields, stored
         return fields
 
@@ -241,7 +281,12 @@ class Transaction(Queries):
         return self._found.get(id(value), (None, None))[1]
 
     async def _take(
-        self, template: Template[T], least: int, limit: int | None, order: Any
+        self,
+        template: Template[T],
+        least: int,
+        limit: int | None,
+        order: Any,
+        is_listed: bool = False,
     ) -> list[T]:
         request = {"template": template_of(template), "order": order, "for_take": True}
         taken: list[T] = []
@@ -250,8 +295,9 @@ class Transaction(Queries):
             lacking = max(0, least - len(taken))
             amount = {"limit": max_of(left), "min": lacking, "will_wait": lacking > 0}
             answer = await self._call("Read", **amount, **request)
+            found = [self._note(each, template) for each in answer.found]
             # First, so that a function that catches FIELD_MISMATCH removes nothing.
-            taken += [self._note(each, template) for each in answer.found]
+            taken += found if is_listed else map(accepted, found)
             if answer.found:
                 self._add({"take": answer.check})
             elif lacking:
@@ -265,14 +311,18 @@ class Transaction(Queries):
     async def _call(self, method: str, **request: Any) -> Any:
         async with self._reading:
             self._check()
-            _, changes, checks = self._flushed
-            counts = len(self._changes), len(self._read_checks)
-            if sum(counts) - changes - checks > _REPEATED_MAX:
-                self._flushed = (await self._send("Flush")).check, *counts
-            answer = await self._send(method, **request)
-            if answer.check:
-                self._read_checks.append(answer.check)
-            return answer
+            await self._check_changes()
+            return await self._read(method, **request)
+
+    async def _read(self, method: str, **request: Any) -> Any:
+        _, changes, checks = self._flushed
+        counts = len(self._changes), len(self._read_checks)
+        if sum(counts) - changes - checks > _REPEATED_MAX:
+            self._flushed = (await self._send("Flush")).check, *counts
+        answer = await self._send(method, **request)
+        if answer.check:
+            self._read_checks.append(answer.check)
+        return answer
 
     async def _send(self, method: str, **request: Any) -> Any:
         flushed, changes, checks = self._flushed
@@ -314,7 +364,9 @@ class Transaction(Queries):
             if self._reading.locked():
                 text = "the function has returned while a read of `tx` was running"
                 raise TupletError("REQUEST_INVALID", text, "Await each read.")
-            return result, None
+            async with self._reading:
+                await self._check_changes()
+            return result, next(filter(None, self._mismatches.values()), None)
         except BaseException as error:
             was_discarded = self._discarded is not None
             # `gather` leaves its other tasks running.
@@ -399,7 +451,9 @@ async def transact(
                 finally:
                     began += time.monotonic() - sent  # A worker waits for room in its commit.
             elif not why:
-                why = await tx._commit(space._commit, 0)
+                ending = tx._commit(space._commit, 0)
+                has_taken = any("take" in each for each in tx._changes)
+                why = await (despite_cancel(ending) if has_taken else ending)
             if not why:
                 break
             if why.reason == "TUPLE_MISSING":

@@ -11,6 +11,7 @@ from ._named import (
     Where,
     as_fields,
     as_found,
+    as_listed,
     class_of,
     compared_path,
     is_type,
@@ -161,6 +162,12 @@ def first_of(fields: object) -> Any:
 def plain_tuple(message: Any, source: Template[T] | Tag[T] = None) -> T:
     """Decodes a tuple. `source` is the template or the tag that has found it."""
     found: T = as_found(tuple(map(plain, message.fields)), source)
+    return found
+
+
+def listed_tuple(message: Any, source: Template[T] | Tag[T]) -> T:
+    """Like `plain_tuple`, for one of several results: see `as_listed`."""
+    found: T = as_listed(plain_tuple(message), source)
     return found
 
 

@@ -23,11 +23,12 @@ from ._failure import (
     failure_of,
     warn_of_suspension,
 )
+from ._handler_loop import Activity, current_activity, observe
 from ._named import T
 from ._scopes import current_handler
 from ._space_calls import SpaceCalls
 from ._stream import WorkStream, key_of
-from ._threads import guarded, resolved
+from ._threads import guarded, resolved, wait_all
 from ._values import Seconds, Template, duration_of, is_tuple, shown
 
 # A handler loses its slot this long after its claim. A worker that ends waits as long for it.
@@ -78,6 +79,7 @@ class Worker:
         self._options, self._template = start.claim_options, template
         self._handler, self._on_dead, self._on_failure = handler, on_dead, on_failure or _warn
         self._loop = asyncio.get_running_loop()
+        observe(self._loop)
         # The node limits the handlers. A thread starts only if none is idle.
         self._threads = ThreadPoolExecutor(sys.maxsize, "tuplet-handler")
         self._claims: dict[tuple[int, int], Claim] = {}
@@ -131,7 +133,7 @@ class Worker:
         """Interrupts the work on one job, or on all."""
         for claim in [self._claims.get(key)] if key else self._claims.values():
             if claim and claim._can_store:
-                claim.lost = why
+                claim._lose(why)
                 claim._run.interrupt()
 
     def _start(self, jobs: list[Any]) -> None:
@@ -233,6 +235,7 @@ class _Run:
         # The handler's task, while it can be cancelled. A thread cannot be.
         self._task: asyncio.Task[Any] | None = None
         self._has_ended = False
+        self._activity = Activity()
         for claim in claims:
             claim._run = self
 
@@ -248,6 +251,9 @@ class _Run:
         for claim in self.claims:
             if claim._postponed or claim.lost:
                 await claim._steps.finish()
+        if any(each.lost for each in self.claims):
+            # Cancelling the handler has not stopped its threads, so its jobs still count.
+            await wait_all(self._activity.threads.copy())
         self._end(outcomes)
         if was_async and isinstance(outcomes, (KeyboardInterrupt, SystemExit)):
             self._worker._loop.call_soon(_raise, outcomes)  # This ends the program.
@@ -261,6 +267,10 @@ class _Run:
             steps[0].add_done_callback(self.interrupt)
         elif self._task and all(each.lost or each._has_ended for each in self.claims):
             self._task.cancel()
+
+    def check_can_wait(self) -> None:
+        if self._task:
+            self._activity.check_can_wait(self._task)
 
     def check_not_suspended(self) -> None:
         """Tasks that outlive the handler may serve other jobs, so they can call the space again."""
@@ -288,6 +298,7 @@ class _Run:
             raise first._mismatch
         _current.set(worker)
         current_handler.set(self)
+        current_activity.set(self._activity)
         handler = worker._on_dead if first.ending else worker._handler
         is_batch = worker._options.batch and not first.ending
         with first._span() if len(claims) == 1 else nullcontext():
