@@ -17,7 +17,7 @@ import tuplet.testing
 # These arguments have the same names in the SDK, in snake case and in seconds.
 OPTIONS = """sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs retry
     concurrency maxCrashes deadlineMs batch batchWaitMs offlineTimeoutMs retryInMs limit
-    spread min maxDelayMs orderBy descending cursor wait""".split()
+    spread min maxDelayMs orderBy descending cursor wait stepChanges keepSteps keepLease""".split()
 
 # What each command has created, and its task.
 objects, tasks = {}, {}
@@ -160,6 +160,10 @@ def step(c, claim):
     return claim.step(c.name, lambda key: serve([claim], event="step", of=c.id, key=key))
 
 
+async def sleep(c, claim):
+    await claim.sleep(c.name, c.ms and c.ms / 1000, **c.options)
+
+
 OPERATIONS = {
     "startServer": start_server,
     "connect": connect,
@@ -184,7 +188,7 @@ OPERATIONS = {
     "get": lambda c, on: on.space.get(c.tag, c.key),
     "getMany": lambda c, on: on.space.get_many(c.tag, c["keys"]),
     "delete": delete,
-    "update": lambda c, on: on.space.update(c.template, {c.field: c.value}),
+    "update": lambda c, on: on.space.update(c.template, {c.field: c.value}, **c.options),
     "increment": lambda c, on: on.space.increment(c.template, c.field, c.delta, **c.options),
     "count": lambda c, on: on.space.count(c.template),
     "cancel": lambda c, on: on.space.cancel(c.template, reason=c.reason),
@@ -208,7 +212,7 @@ OPERATIONS = {
     "tx.writeMany": change(lambda c, tx: tx.write_many(c.tuples)),
     "tx.put": change(lambda c, tx: tx.put(c.tuple, **c.options)),
     "tx.delete": change(lambda c, tx: tx.delete(c.tag, c.key)),
-    "tx.update": change(lambda c, tx: tx.update(c.template, {c.field: c.value})),
+    "tx.update": change(lambda c, tx: tx.update(c.template, {c.field: c.value}, **c.options)),
     "tx.cancel": lambda c, tx: tx.cancel(c.template, reason=c.reason),
     "tx.increment": change(lambda c, tx: tx.increment(c.template, c.field, c.delta, **c.options)),
     "tx.complete": change(lambda c, tx: tx.complete(objects[c.claim])),
@@ -233,7 +237,8 @@ OPERATIONS = {
     "claim.idempotencyKey": idempotency_key,
     "claim.extend": lambda c, claim: claim.extend(c.ms / 1000),
     "claim.step": step,
-    "claim.sleep": lambda c, claim: claim.sleep(c.name, c.ms and c.ms / 1000, **c.options),
+    "claim.sleep": sleep,
+    "claim.snooze": lambda c, claim: claim.snooze(c.ms / 1000),
     "claim.waitFor": lambda c, claim: claim.wait_for(c.name, c.template, **c.options),
     "block": block,
     "pause": lambda c, _: asyncio.sleep(c.ms / 1000),

@@ -142,3 +142,76 @@ def test_a_plain_handler_can_call_nothing_after_its_wait(server, create_space, l
             assert space.take(("done", int), wait=30) == ("done", 0)
         assert (space.count(), passed) == (0, [])
     assert "a handler has called the claim or the space" in logged()
+
+
+async def test_a_job_snoozes_without_a_failure_and_keeps_its_steps(space, logged):
+    runs = []
+
+    def handle(claim):
+        runs.append((claim.failures, claim.step("order", lambda key: len(runs))))
+        if len(runs) < 3:
+            return claim.snooze(0.01)
+        return [("done",)]
+
+    assert (await _run_job(space, handle), runs, logged()) == ([], [(0, 0)] * 3, "")
+
+
+async def test_a_handler_that_returns_its_sleep_does_not_complete_its_job(space, logged):
+    async def handle(claim):
+        return await claim.sleep("later", 0.01)
+
+    await space.write(("job",))
+    async with space.worker(("job",), handle):
+        assert await space.read(("job",), states=["dead"], wait=10)
+    assert "use claim.snooze" in logged()
+
+
+@pytest.mark.parametrize("is_plain", [False, True])
+async def test_a_waiting_job_gives_back_what_its_run_has_borrowed(server, space, logged, is_plain):
+    async def handle(claim):
+        permit = await space.take(("permit",))
+        await space.increment(("free", int), 1, -1, wait=True)
+        try:
+            await claim.sleep("nap", 0.01)
+        finally:
+            await space.increment(("free", int), 1, await space.count(("free", 0)))
+            await space.transact(lambda tx: tx.write(permit))
+        return [("done",)]
+
+    def plain(claim):
+        permit = other.transact(lambda tx: tx.take(("permit",)))
+        try:
+            claim.sleep("nap", 0.01)
+        finally:
+            other.write(permit)
+        return [("done",)]
+
+    await space.write_many([("free", 1), ("permit",)])
+    with tuplet.sync.connect(server) as client:
+        other = client.space(space.name)
+        left = await _run_job(space, plain if is_plain else handle)
+    assert (sorted(left), logged()) == ([("free", 1), ("permit",)], "")
+
+
+async def test_a_waiting_job_cannot_give_back_what_a_step_holds(space, logged):
+    async def handle(claim):
+        await space.write(("log",))
+        await claim.step("gpu", lambda key: space.take(("gpu",)))
+        await claim.transact("seat", lambda tx: tx.take(("seat",)))
+        try:
+            await claim.sleep("nap", 0.01)
+        except BaseException:
+            for call in (
+                lambda: space.write(("gpu",)),
+                lambda: space.write_many([("log",), ("refund",)]),
+                lambda: space.transact(lambda tx: tx.write(("seat",))),
+                lambda: space.delete(id=claim.tuple_id),
+            ):
+                with suppress(BaseException):
+                    await call()
+            raise
+        return [("done",)]
+
+    await space.write_many([("gpu",), ("seat",)])
+    assert await _run_job(space, handle) == [("log",)] * 2
+    assert "only the tags that it has changed outside steps" in logged()

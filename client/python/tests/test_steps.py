@@ -31,7 +31,7 @@ async def test_a_retry_skips_finished_steps(space):
     await space.define("order", key=1, unique=True)
     async with space.worker(("order", 1, "new"), break_off):
         await space.write(("order", 1, "new"))
-        async with space.worker(("order", 1, "charged", list), ship):
+        async with space.worker(("order", 1, "charged", list), ship, step_changes={"added": ["*"]}):
             done = await space.take(("done", ...))
     assert done == ("done", ["paid", 7], "order", 1, "charged", ["paid", 7])
     assert [key.split("-")[-1] for key in keys] == ["charge", "note", "ship"], keys
@@ -144,17 +144,6 @@ async def test_a_waiting_job_is_listed_and_can_be_redriven(space):
         assert await space.jobs.redrive(job.id) == 0
         assert await space.jobs.redrive(("order", int), states=["waiting"]) == 1
         await space.take(("shipped",))
-
-
-async def test_a_renamed_wait_fails_instead_of_waiting_again(space):
-    async def ship(claim):
-        await claim.wait_for("payment" if claim.steps else "paid", ("paid", 1), wait=60)
-
-    errors = asyncio.Queue()
-    await space.write_many([("order",), ("paid", 1)])
-    async with space.worker(("order",), ship, on_failure=lambda e, _: errors.put_nowait(e)):
-        error = await errors.get()
-    assert error.reason == "STEP_CHANGED" and "as 'paid'" in error.message
 
 
 _ATTEMPT = """

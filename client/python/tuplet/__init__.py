@@ -21,7 +21,7 @@ from ._notify import Event, Reader, Subscription
 from ._open import OpenSpace
 from ._space import Space
 from ._step_results import step_result
-from ._steps import Step
+from ._stored_steps import Step, StepChanges
 from ._transaction import Transaction
 from ._values import Matcher, Timestamp, at_least, at_most, contains
 from ._wait_queues import Waiter, WaitQueue, WaitQueues
@@ -49,6 +49,7 @@ __all__ = [
     "Schedule",
     "Space",
     "Step",
+    "StepChanges",
     "Subscription",
     "Timestamp",
     "Transaction",

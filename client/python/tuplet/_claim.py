@@ -13,17 +13,28 @@ from collections.abc import (
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from datetime import datetime
 from functools import cached_property, partial
-from typing import Any, Generic, NamedTuple, TypeAlias, TypedDict, TypeVar, Unpack, overload
+from typing import (
+    Any,
+    Generic,
+    NamedTuple,
+    NoReturn,
+    TypeAlias,
+    TypedDict,
+    TypeVar,
+    Unpack,
+    overload,
+)
 
 from . import _traces
 from ._awaiting import check_awaited, check_begun, must_await
 from ._contract import CONTINUING, FULL, TupletError, error_in, log, names
-from ._failure import Failure, Postponed, Suspended, warn_of_suspension
+from ._failure import SLEPT, Failure, Postponed, Suspended, warn_of_suspension
 from ._named import T, as_found, class_of, defined, is_type
-from ._scopes import check_outside_transaction
+from ._scopes import check_outside_transaction, current_step
 from ._space_calls import SpaceCalls
 from ._step_results import encode_result
-from ._steps import Step, Steps, check_stored, idempotency_key_of, run_step, run_transaction
+from ._steps import Steps, check_stored, run_step, run_transaction, step_of
+from ._stored_steps import Step, StepChanges, StoredSteps, idempotency_key_of
 from ._stream import WorkStream
 from ._threads import Result, block_in, blocking, resolved
 from ._transaction import SyncTransaction, Transaction, transact, with_sync
@@ -96,6 +107,7 @@ class Claim(Generic[T]):
         stored: Any,
         options: Any,
         template: Template[T],
+        step_changes: StepChanges,
         stream: WorkStream | None = None,
     ) -> None:
         # Set if the class rejects the tuple. The job then fails, and only `on_failure` gets the claim.
@@ -122,6 +134,7 @@ class Claim(Generic[T]):
         # The job's turn in a wait queue. The first commit uses it up.
         self._place: bytes = job.place
         self._options = options
+        self._step_changes = step_changes
         # The stream of its worker. None without a worker.
         self._stream = stream
         # Number of its transactions that run.
@@ -143,7 +156,7 @@ class Claim(Generic[T]):
     @property
     def steps(self) -> Mapping[str, Step]:
         """The steps of earlier attempts, by name. In `on_dead`, these are the steps to undo."""
-        return self._steps.earlier
+        return self._steps.stored
 
     @overload
     async def step(self, name: str, run: Callable[[str], Awaitable[R]]) -> R: ...
@@ -161,6 +174,9 @@ class Claim(Generic[T]):
         What a step returns is final. If it raises an exception, nothing is stored, and a retry
         runs the step again. Until it succeeds, new steps raise STEP_FAILED. So to undo earlier
         steps, let the step return its failure, for example `False`.
+
+        A new step raises STEP_CHANGED while the job has a step that this run has neither called nor
+        looked up in `steps`: see `step_changes` in `Space.worker`.
 
         Args:
             name: 1 to 200 characters. Each step of a handler needs its own.
@@ -182,10 +198,23 @@ class Claim(Generic[T]):
 
         The handler exits here with a BaseException. Later, any worker runs it again from the top,
         and skips the finished steps and this one. So put all earlier side effects into steps.
-        Until the handler has ended, its calls of the claim and the space raise that exception too.
+        Its `finally` blocks can change only the tags that this run has changed outside steps. Other
+        calls of the claim and the space raise that exception too.
         """
         self._check_caller("sleep")
         await self._wait(name, {}, seconds, until)
+        return SLEPT  # type: ignore[no-any-return]
+
+    async def snooze(self, seconds: Seconds) -> NoReturn:
+        """Ends this run like `sleep`, but stores no step: the handler runs again after this time.
+
+        That counts no failure, so a job can snooze any number of times.
+        """
+        self._check_caller("snooze")
+        if seconds_of(seconds) < 0:
+            raise ValueError(f"a snooze must not be negative, got {seconds}")
+        self._check_alone()
+        await self._suspend_alone(release={"retry_in": duration_of(seconds)})
 
     @overload
     async def wait_for(self, name: str, template: Template[W]) -> W: ...
@@ -235,7 +264,8 @@ class Claim(Generic[T]):
         """
         self._check_caller("transact")
         self._check_alone()
-        run = partial(self._transact, function, partial(self._commit_step, name), own_steps=1)
+        step = step_of(self, name)
+        run = partial(self._transact, function, partial(self._commit_step, step), own_steps=1)
         return await run_transaction(self, name, run)
 
     async def extend(self, seconds: Seconds) -> None:
@@ -312,18 +342,21 @@ class Claim(Generic[T]):
         self._check_alone()
         if not self._begin_step(name):
             await check_stored(self, name, wait)
-            return self._steps.result(name)
-        self._steps.check_not_renamed(name, wait)
+            return self._steps.stored.result(name)
+        await self._steps.stored.admit(name)
+        await self._suspend_alone(wait_for={"name": name, **wait, **end})
+
+    async def _suspend_alone(self, **action: Any) -> NoReturn:
         self._steps.waits += 1
         await asyncio.sleep(0)  # In a `gather` of two waits, the job would wait only for the first.
         if not self._stream or self._steps.running or self._steps.waits > 1:
             raise ValueError("a job can wait only in a worker, and only while no other step runs")
-        await self._suspend({"name": name, **wait, **end})
+        await self._suspend(**action)
 
-    async def _suspend(self, wait: dict[str, Any]) -> None:
+    async def _suspend(self, **action: Any) -> NoReturn:
         """Lets the job wait without its worker, and ends the handler (decision 0034)."""
         self._run.check_can_wait()
-        reply = self._end(wait_for=wait)
+        reply = self._end(**action)
         # Before the answer, so that no other task of the handler sees an ordinary error.
         self._is_suspended = True
         error = await asyncio.shield(reply)
@@ -331,7 +364,7 @@ class Claim(Generic[T]):
         if error is None or error.reason in ("JOB_CANCELLED", "OUTCOME_UNKNOWN"):
             raise Suspended
         self._is_suspended = False
-        await self._confirm(reply)
+        self._raise(error)
 
     async def _with_results(self, function: Any, tx: Transaction) -> Any:
         """Runs the function of `complete`, and writes the tuples that it returns."""
@@ -366,22 +399,30 @@ class Claim(Generic[T]):
             self._check_alone()
             if len(self._steps.running) > own_steps:
                 raise ValueError("a transaction can only wait while no other step runs")
-            await self._suspend(wait)
+            await self._suspend(wait_for=wait)
 
         self._transactions += 1
         try:
-            result = await transact(
-                self._space, function, None, commit, leave if self._stream else None, self._place
-            )
+            with current_step.set((self,)):
+                result = await transact(
+                    self._space,
+                    function,
+                    None,
+                    commit,
+                    leave if self._stream else None,
+                    self._place,
+                )
             self._place = b""
             return result
         finally:
             self._transactions -= 1
 
-    async def _commit_step(self, name: str, result: Any, transaction: dict[str, Any]) -> None:
+    async def _commit_step(
+        self, step: dict[str, Any], result: Any, transaction: dict[str, Any]
+    ) -> None:
         """In a worker, waits until there is room for the changes (semantics 10.4)."""
         with self._storing():
-            step = {"name": name, "result": encode_result(result)}
+            step = {**step, "result": encode_result(result)}
         transaction = self._after(
             {"save_step": {"claim": self._claim_token, "step": step}}, transaction
         )
@@ -485,11 +526,14 @@ class Claim(Generic[T]):
 
     async def _confirm(self, reply: Awaitable[TupletError | None]) -> None:
         if error := await asyncio.shield(reply):
-            if self._is_suspended:
-                raise Suspended
-            if _is_loss(error) and not self.lost:
-                self._lose(error)
-            raise error
+            self._raise(error)
+
+    def _raise(self, error: TupletError) -> NoReturn:
+        if self._is_suspended:
+            raise Suspended
+        if _is_loss(error) and not self.lost:
+            self._lose(error)
+        raise error
 
     def _lose(self, why: TupletError) -> None:
         self.lost = why
@@ -505,7 +549,7 @@ class Claim(Generic[T]):
 
     @cached_property
     def _steps(self) -> Steps:
-        return Steps(self._stored)
+        return Steps(StoredSteps(self._stored, self._step_changes))
 
     @property
     def _can_store(self) -> bool:
@@ -588,6 +632,7 @@ class SyncClaim(Generic[T]):
         return self._inner.steps
 
     sleep = blocking(Claim.sleep)
+    snooze = blocking(Claim.snooze)
     extend = blocking(Claim.extend)
     wait_lost = blocking(Claim.wait_lost)
     fail = blocking(Claim.fail)

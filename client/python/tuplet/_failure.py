@@ -51,9 +51,19 @@ class Suspended(BaseException):
 def warn_of_suspension(what: str) -> None:
     warn_once(
         f"a handler {what} after its job began to wait, although the job has not failed. Its results"
-        " and its calls of the claim and the space are ignored, but other effects are not. Await"
-        " each wait alone, and catch `Exception` instead of `BaseException` or everything."
+        " are ignored, and it can change only the tags that it has changed outside steps, but it can"
+        " have other effects. Await each wait alone, and catch `Exception` instead of"
+        " `BaseException` or everything."
     )
+
+
+class _Slept:
+    def __bool__(self) -> bool:
+        return False
+
+
+SLEPT: Any = _Slept()
+"""What a finished `sleep` returns. A handler that returns it expects to run again."""
 
 
 class Discarded(BaseException):

@@ -22,6 +22,7 @@ from ._named import (
     names_of,
     normalized,
     path_of,
+    type_of,
 )
 from ._scopes import check_not_own_job
 from ._space_calls import SpaceCalls
@@ -216,8 +217,8 @@ class Grid(SpaceCalls, Queries):
     ) -> None:
         """Writes a tuple in place of the one with the same key, if any.
 
-        The old one's lease, delay, failures and steps continue. To change only some fields, use
-        `update`. If the old tuple stays claimed or its job is ending for 5 s, raises TUPLE_BUSY.
+        The old one's lease, delay and failures continue. To change only some fields, use `update`.
+        Raises JOB_HAS_STEPS if its job has begun a step, and TUPLE_BUSY if it stays claimed for 5 s.
 
         Args:
             lease: the tuple expires after this time, or never with `math.inf`. Default: its old
@@ -233,18 +234,29 @@ class Grid(SpaceCalls, Queries):
     async def update(
         self, template: Template, values: Mapping[Any, Any] | None = None, /, **named: Any
     ) -> bool:
-        """Atomically sets fields of one match. Returns False if no tuple matches.
+        """Atomically sets fields of the one match. Returns False if no tuple matches.
 
             await space.update(tuplet.where(Order, id=17, state="open"), note="confirmed")
             await space.update(("seat", 7, "free"), {2: "sold"})  # by position
 
-        All other fields stay, and so do its lease, and the state, delay, failures and steps of a
-        job. Raises ROUTE_CHANGES if the key would change. Waits for a claimed tuple like `put`.
+        All other fields stay, and so do the state, delay and failures of a job. Waits for a claimed
+        tuple like `put`. Raises ROUTE_CHANGES if the key would change, and UPDATE_AMBIGUOUS if
+        several tuples match.
 
         Raises FIELD_MISMATCH if the class of the template would reject the result. If only the
         whole tuple can tell, the call is a transaction that reads it first.
+
+        Three keywords are options. If the class has a field with such a name, they are options only
+        if you pass `values`.
+
+        Args:
+            lease: the tuple expires after this time, or never with `math.inf`.
+            keep_lease: its lease continues. A record with a lease needs this or `lease`, or the
+                call raises UPDATE_AMBIGUOUS.
+            keep_steps: the steps of the job do not depend on these fields. Without it, a job that
+                has begun a step raises JOB_HAS_STEPS.
         """
-        change = update_of(template, {**(values or {}), **named})
+        change = update_of(template, *split_options(template, values, named))
         try:
             if needs_read(template, change):
                 await self._change_in_turn(template, change, None)
@@ -316,8 +328,7 @@ def put_of(
 ) -> dict[str, Any]:
     """Encodes a put as a Change."""
     delays = {"delay": duration_of(delay), "delay_max": duration_of(max_delay)}
-    expiry = {"remove_lease": True} if lease == math.inf else {"lease": duration_of(lease)}
-    return {"put": {"tuple": tuple_of(fields), **expiry, **delays}}
+    return {"put": {"tuple": tuple_of(fields), **_expiry_of(lease), **delays}}
 
 
 def delete_of(tag: Any, key: Any) -> dict[str, Any]:
@@ -331,8 +342,25 @@ def increment_of(template: Template, field: Field, delta: float, wait: bool) -> 
     return {"increment": {**target, "delta": value_of(delta), "will_wait": wait}}
 
 
-def update_of(template: Template, values: Mapping[Any, Any]) -> dict[str, Any]:
+def split_options(
+    template: Template, values: Mapping[Any, Any] | None, named: dict[str, Any]
+) -> tuple[dict[Any, Any], dict[str, Any]]:
+    """The values and the options among the arguments of an update."""
+    fields = names_of(cls) if values is None and (cls := type_of(template)) else ()
+    options = {"lease", "keep_lease", "keep_steps"}.difference(fields)
+    others = {name: each for name, each in named.items() if name not in options}
+    return {**(values or {}), **others}, {name: named[name] for name in options & named.keys()}
+
+
+def update_of(
+    template: Template, values: Mapping[Any, Any], options: dict[str, Any]
+) -> dict[str, Any]:
     """Encodes an update as a Change."""
+    expiry = _expiry_of(options.get("lease"))
+    if options.get("keep_lease"):
+        if options.get("lease") is not None:
+            raise ValueError("pass either lease or keep_lease")
+        expiry = {"keep_lease": True}
     if not values:
         raise ValueError("an update needs at least one field")
     by_position = {_position_of(template, field): value for field, value in values.items()}
@@ -340,7 +368,12 @@ def update_of(template: Template, values: Mapping[Any, Any]) -> dict[str, Any]:
         {"field_index": position, "value": value_of(as_update(template, position, value))}
         for position, value in by_position.items()
     ]
-    return {"update": {"template": template_of(template), "fields": fields}}
+    kept = {"keep_steps": options.get("keep_steps"), **expiry}
+    return {"update": {"template": template_of(template), "fields": fields, **kept}}
+
+
+def _expiry_of(lease: Seconds | None) -> dict[str, Any]:
+    return {"remove_lease": True} if lease == math.inf else {"lease": duration_of(lease)}
 
 
 def _position_of(template: Template, field: Field) -> int:

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Generic
 
 from ._awaiting import must_await
+from ._borrowed_tags import check_borrowed
 from ._contract import names, new_id, number
 from ._grid import Grid
 from ._named import T
@@ -17,6 +18,7 @@ from ._values import (
     Template,
     duration_of,
     listed_tuple,
+    plain_tuple,
     states_of,
     template_of,
     tuple_of,
@@ -151,6 +153,7 @@ class Jobs:
         call it again.
         """
         search = self._search(template, since, until, outcomes, containing)
+        check_borrowed(self._space.name, "RemoveHistory", search)
         count = 0
         while True:
             page = await self._space._client._call("RemoveHistory", search=search)
@@ -195,18 +198,25 @@ class Jobs:
         request = {"template": template_of(template), "states": states_of(states or ()), **change}
         if states is not None and not request["states"]:
             return 0  # To the server, no states mean all.
-        return int((await self._space._call("ChangeJobs", wait=_CHANGE_SECONDS, **request)).count)
+        answer = await self._space._call("ChangeJobs", wait=_CHANGE_SECONDS, **new_id(), **request)
+        return int(answer.count)
 
 
 @dataclass(frozen=True)
 class Schedule:
-    """A schedule: see `Schedules.set`. `next` is its next run, or None if it is paused."""
+    """A schedule: see `Schedules.set`.
+
+    Attributes:
+        next: its next run, or None if it is paused or has stopped.
+        error: why it has stopped, for example because its tuple no longer fits. Set it again.
+    """
 
     name: str
     when: str | timedelta
     time_zone: str
     tuple: tuple[Any, ...]
     next: datetime | None
+    error: str | None = None
 
 
 @must_await
@@ -238,17 +248,22 @@ class Schedules:
     async def list(self) -> Sequence[Schedule]:
         """Returns all schedules."""
         template = ("tuplet/schedule", str, int, Any, str, list, Any)
-        states = ["ready", "handed", "claimed", "delayed", "waiting"]
-        page = await self._space.read_page(template, states=states)
-        rows, newest = [*page.tuples], {}
-        while page.cursor is not None:
-            page = await self._space.read_page(template, states=states, cursor=page.cursor)
-            rows += page.tuples
+        states = ["ready", "handed", "claimed", "delayed", "waiting", "dead"]
+        search = {"template": template_of(template), "states": states_of(states), "limit": 1_000}
+        page = await self._space._call("Read", page_token="", **search)
+        found, newest = [*page.found], {}
+        while page.next_page_token:
+            page = await self._space._call("Read", page_token=page.next_page_token, **search)
+            found += page.found
         # While it is changed, a schedule has several versions.
-        for _, name, _, when, zone, fields, due in sorted(rows, key=lambda row: row[1:3]):
+        for stored in sorted(found, key=lambda each: plain_tuple(each.tuple)[1:3]):
+            _, name, _, when, zone, fields, due = plain_tuple(stored.tuple)
             if due is not None:
                 when = when if isinstance(when, str) else timedelta(milliseconds=when)
-                newest[name] = Schedule(name, when, zone, tuple(fields), due or None)
+                is_dead = names("TupleState")[stored.state] == "dead"
+                error = "".join(stored.job.reasons[-1:]) if is_dead else None
+                due = None if is_dead else due or None
+                newest[name] = Schedule(name, when, zone, tuple(fields), due, error)
         return list(newest.values())
 
     async def delete(self, name: str) -> bool:

@@ -29,12 +29,16 @@ class TransactionScope(Protocol):
 class HandlerScope(Protocol):
     """One call of a handler."""
 
+    borrowed: set[tuple[str, bytes]]
+
     def check_not_suspended(self) -> None: ...
     def has_job(self, tuple_id: int) -> bool: ...
 
 
 current_transaction: ContextVar[TransactionScope | None] = ContextVar("transaction", default=None)
 current_handler: ContextVar[HandlerScope | None] = ContextVar("handler", default=None)
+# Inside the function of a step, or of a claim's transaction: its claims.
+current_step: ContextVar[tuple[object, ...]] = ContextVar("step", default=())
 
 
 def check_scope(space: Caller) -> None:
@@ -47,7 +51,8 @@ def check_scope(space: Caller) -> None:
             raise tx._discarded or TupletError("REQUEST_INVALID", text, fix)
         # A repeated read of another space does no harm, and tests provoke a conflict this way.
         warn_once(f"{text}. {fix}")
-    if handler := current_handler.get():
+    # Otherwise `check_borrowed` decides.
+    if (handler := current_handler.get()) and not handler.borrowed:
         handler.check_not_suspended()
 
 

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, TypeVar, Unpack, overload
 
 from ._awaiting import must_await
+from ._borrowed_tags import check_borrowed
 from ._claim import Claim
 from ._connection import Connection
 from ._contract import message, new_id, number
@@ -14,6 +15,7 @@ from ._named import T, Where
 from ._notify import Readers, Subscription
 from ._scopes import check_scope
 from ._session import Sessions
+from ._stored_steps import StepChanges, checked_changes
 from ._threads import Result
 from ._transaction import Transaction, transact
 from ._values import (
@@ -46,6 +48,7 @@ class ClaimOptions(Order, total=False):
     claim_timeout: Seconds | None
     max_errors: int | None
     max_crashes: int | None
+    step_changes: StepChanges | None
 
 
 @must_await
@@ -199,13 +202,16 @@ class Space(Grid):
         claim_timeout: Seconds | None = None,
         max_errors: int | None = None,
         max_crashes: int | None = None,
+        step_changes: StepChanges | None = None,
         order_by: Field | None = None,
         descending: bool = False,
     ) -> Claim[T] | None:
         """Like `take`, but the tuple is put back unless you complete it. Options: see `worker`."""
         options = _claim_options(claim_timeout, max_errors, max_crashes)
         order = order_of(template, order_by, descending)
-        return next(iter(await self._claim(template, wait, options, order=order)), None)
+        return next(
+            iter(await self._claim(template, wait, options, step_changes, order=order)), None
+        )
 
     async def claim_many(
         self,
@@ -217,6 +223,7 @@ class Space(Grid):
         claim_timeout: Seconds | None = None,
         max_errors: int | None = None,
         max_crashes: int | None = None,
+        step_changes: StepChanges | None = None,
         order_by: Field | None = None,
         descending: bool = False,
     ) -> list[Claim[T]]:
@@ -229,7 +236,9 @@ class Space(Grid):
         options = _claim_options(claim_timeout, max_errors, max_crashes)
         order = order_of(template, order_by, descending)
         wait = 0 if wait is None and not min else wait
-        return await self._claim(template, wait, options, order=order, min=min, limit=max_of(limit))
+        return await self._claim(
+            template, wait, options, step_changes, order=order, min=min, limit=max_of(limit)
+        )
 
     @overload
     async def transact(
@@ -274,8 +283,8 @@ class Space(Grid):
         worker has run `on_dead` for it. If the worker has none, a job with steps is dead, and any
         other one is removed. To remove tuples at once, use `delete`.
 
-        The call is not atomic: after an error, call it again, and after a failover its number can
-        be too low. To decide by that number, use `tx.cancel`.
+        The call is not atomic: after an error, call it again. To change something else in the same
+        commit, use `tx.cancel`.
         """
         return await self.jobs._end("cancel", template, reason, states)
 
@@ -374,6 +383,7 @@ class Space(Grid):
         claim_timeout: Seconds | None = None,
         max_errors: int | None = None,
         max_crashes: int | None = None,
+        step_changes: StepChanges | None = None,
         deadline: Seconds | None = None,
         on_dead: Callable[[Any], Any] | None = None,
         on_failure: Callable[[BaseException, Claim], object] | None = None,
@@ -400,6 +410,8 @@ class Space(Grid):
             concurrency: how many handlers can run at the same time.
             claim_timeout: a handler that takes longer loses its job, which counts as a crash.
             max_errors, max_crashes: a job is dead after this many, by default 10 and 30. 0: never.
+            step_changes: the steps that you have renamed, added or removed, for the jobs of the old
+                handler: `{"renamed": {"charge": "pay"}, "added": ["check"], "removed": ["fax *"]}`.
             deadline: a job ends early if it is not done this long after it was written.
             on_dead: runs instead of the handler for a job that ends early, and can undo its
                 `claim.steps`. Give it to all workers of these jobs.
@@ -425,7 +437,10 @@ class Space(Grid):
             program_id=self._client._program_id,
         )
         offline = seconds_of(offline_timeout)
-        return Worker(self, self._workers, start, template, offline, handler, on_dead, on_failure)
+        changes = checked_changes(step_changes)
+        return Worker(
+            self, self._workers, start, template, offline, handler, on_dead, on_failure, changes
+        )
 
     async def _write(
         self,
@@ -445,14 +460,21 @@ class Space(Grid):
         """Takes or claims StoredTuples, and decodes them. Returns none if there is no match in time."""
         check_scope(self)
         request = {"space": self.name, "template": template_of(template), **options}
+        check_borrowed(self.name, "Take", request)
         return await self._sessions.take(wait, decode, **request)
 
     async def _claim(
-        self, template: Template[T], wait: Seconds | None, options: Any, **request: Any
+        self,
+        template: Template[T],
+        wait: Seconds | None,
+        options: Any,
+        step_changes: StepChanges | None,
+        **request: Any,
     ) -> list[Claim[T]]:
+        changes = checked_changes(step_changes)
         encoded = message("tuplet.v1.ClaimOptions")(**options)
         found = await self._take(template, wait, lambda x: x, claim_options=options, **request)
-        claims = [Claim(self, each, encoded, template) for each in found]
+        claims = [Claim(self, each, encoded, template, changes) for each in found]
         if error := next((each._mismatch for each in claims if each._mismatch), None):
             await asyncio.gather(
                 *(

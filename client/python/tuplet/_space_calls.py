@@ -4,6 +4,7 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
 from . import _traces
+from ._borrowed_tags import check_borrowed
 from ._connection import Connection
 from ._contract import TupletError, error_in, new_id
 from ._scopes import check_scope
@@ -24,6 +25,7 @@ class SpaceCalls:
         return await self._send(method, **request)
 
     async def _send(self, method: str, **request: Any) -> Any:
+        check_borrowed(self.name, method, request)
         return await self._client._call(method, space=self.name, **request)
 
     async def _settle(

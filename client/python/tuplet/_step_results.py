@@ -11,6 +11,7 @@ from weakref import WeakSet
 from zoneinfo import ZoneInfo
 
 from ._contract import TupletError
+from ._failure import SLEPT
 from ._named import (
     class_of,
     declared_tag,
@@ -45,7 +46,7 @@ def step_result(cls: C) -> C:
 
 def encode_result(result: Any) -> Any:
     """The message for what a step has returned, or None. Raises TypeError if it cannot come back."""
-    return None if result is None else value_of(_wrapped(result))
+    return None if result is None or result is SLEPT else value_of(_wrapped(result))
 
 
 def decode_result(value: Any, needs_classes: bool = True) -> Any:

@@ -4,65 +4,40 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from functools import cached_property
-from typing import Any, NamedTuple, Protocol
-from urllib.parse import quote
+from typing import Any, Protocol
 
 from ._awaiting import all_awaited
 from ._contract import TupletError
 from ._failure import failure_of
+from ._scopes import current_step
 from ._step_results import decode_result, encode_result
+from ._stored_steps import StoredSteps
 from ._threads import resolved
-from ._values import plain_tuple
 
 # A job that returns to the space waits this long for its running steps.
 _FINISH_SECONDS = 60
 
 
-class Step(NamedTuple):
-    """A step of an earlier attempt. Even if it is not done, it may have taken effect."""
-
-    is_done: bool
-    result: Any
-    key: str
-
-
 class Steps:
     """The steps of one claim."""
 
-    def __init__(self, stored: Any) -> None:
-        self._stored = stored
-        self._done = {step.name: step for step in stored.job.steps}
-        self.awaited = {
-            step.name: step.wait_for for step in stored.job.steps if step.HasField("wait_for")
-        }
+    def __init__(self, stored: StoredSteps) -> None:
+        self.stored = stored
         self.begun: set[str] = set()
         self.running: set[asyncio.Future[None]] = set()
         self.waits = 0
         # The exceptions of steps that have failed, and have not succeeded since.
         self.failed: dict[str, BaseException] = {}
 
-    @cached_property
-    def earlier(self) -> dict[str, Step]:
-        begun = {name: Step(False, None, self.key(name)) for name in self._stored.job.begun_steps}
-        return begun | {name: Step(True, self.result(name), self.key(name)) for name in self._done}
-
-    def result(self, name: str) -> Any:
-        """What a finished step has returned, or the tuples that a wait has taken."""
-        step = self._done[name]
-        tuples = [plain_tuple(each) for each in step.tuples] or None
-        return decode_result(step.result) if step.HasField("result") else tuples
-
-    def key(self, name: str) -> str:
-        quoted = quote(name, safe="!*'()")
-        return f"{idempotency_key_of(self._stored)}-{quoted}"
-
     def begin(self, name: str) -> bool:
         """Returns whether the step must run. Raises an error if it cannot."""
         if not 1 <= len(name) <= 200:
             raise ValueError(f"a step name must have 1 to 200 characters, got {name!r}")
         if name in self.begun:
-            raise ValueError(f"this handler has already run step {name!r}; use another name")
-        is_done = name in self._done
+            fix = "use another name, or claim.snooze to look again later"
+            raise ValueError(f"this handler has already run step {name!r}; {fix}")
+        self.stored.visit(name)
+        is_done = name in self.stored.done
         if not is_done and self.failed and name not in self.failed:
             other, error = next(iter(self.failed.items()))
             raise TupletError(
@@ -72,14 +47,6 @@ class Steps:
             )
         self.begun.add(name)
         return not is_done
-
-    def check_not_renamed(self, name: str, wait: dict[str, Any]) -> None:
-        """A renamed wait would wait again for the tuples that the job already has."""
-        for old, stored in self.awaited.items():
-            if self._done[old].tuples and old not in self.begun and wait == _fields_of(stored):
-                text = f"the job has already taken the tuples of wait {name!r}, as {old!r}"
-                self.failed[name] = TupletError("STEP_CHANGED", text, "Keep the old name.")
-                raise self.failed[name]
 
     async def finish(self) -> None:
         """Waits until the running steps have stored their results."""
@@ -104,9 +71,10 @@ class Job(Protocol):
     def _span(self, step: str) -> AbstractContextManager[None]: ...
 
 
-def idempotency_key_of(stored: Any) -> str:
-    """All SDKs make the same key. The time changes when a job starts over."""
-    return f"{stored.original_id or stored.tuple_id}-{stored.written_at.ToMilliseconds()}"
+def step_of(claim: Job, name: str) -> dict[str, Any]:
+    """The beginning of the Step message for a step that is called here."""
+    inner = {"inner": True} if claim in current_step.get() else {}
+    return {"name": claim._steps.stored.name_in_job(name), **inner}
 
 
 async def run_step(claims: Sequence[Job], name: str, run: Any) -> list[Any]:
@@ -125,7 +93,9 @@ async def run_step(claims: Sequence[Job], name: str, run: Any) -> list[Any]:
         except asyncio.CancelledError:
             await storing  # The step has had its effect.
             raise
-    return [results[each] if each in results else each._steps.result(name) for each in claims]
+    return [
+        results[each] if each in results else each._steps.stored.result(name) for each in claims
+    ]
 
 
 async def run_transaction(claim: Job, name: str, run: Callable[[], Awaitable[Any]]) -> Any:
@@ -133,9 +103,10 @@ async def run_transaction(claim: Job, name: str, run: Callable[[], Awaitable[Any
     is_due = claim._begin_step(name)
     await check_stored(claim, name, None)
     if not is_due:
-        return claim._steps.result(name)
+        return claim._steps.stored.result(name)
     try:
         with _running([claim], name), claim._span(name):
+            await claim._steps.stored.admit(name)
             result = await run()
     except Exception as error:
         # The step has certainly had no effect, so other steps can follow.
@@ -169,11 +140,11 @@ async def check_stored(claim: Job, name: str, wait: dict[str, Any] | None) -> No
 
     If they differ, the server decides (semantics 5.34).
     """
-    stored = claim._steps.awaited.get(name)
-    if wait == (stored and _fields_of(stored)):
+    step = claim._steps.stored.done.get(name)
+    if wait == (_fields_of(step.wait_for) if step and step.HasField("wait_for") else None):
         return
     try:
-        await claim._continue(step={"name": name, "wait_for": wait})
+        await claim._continue(step={**step_of(claim, name), "wait_for": wait})
     except TupletError as error:
         claim._steps.failed[name] = error
         raise
@@ -185,13 +156,15 @@ def _fields_of(wait: Any) -> dict[str, Any]:
 
 async def _call(claims: list[Job], name: str, run: Any) -> Sequence[Any]:
     first = claims[0]
+    for claim in claims:
+        await claim._steps.stored.admit(name)
     # A step in doubt may have had its effect, so the job must not be dropped from now on.
     if not first.ending:
-        await _all(claim._continue(begin=name) for claim in claims)
+        await _all(x._continue(begin=x._steps.stored.name_in_job(name)) for x in claims)
     for claim in claims:
         claim._check()
-    keys = [claim._steps.key(name) for claim in claims]
-    with first._span(name):
+    keys = [claim._steps.stored.key(name) for claim in claims]
+    with first._span(name), current_step.set(tuple(claims)):
         async with all_awaited():
             values = await resolved(run([claim.tuple for claim in claims], keys))
     if not isinstance(values, (list, tuple)) or len(values) != len(claims):
@@ -202,7 +175,7 @@ async def _call(claims: list[Job], name: str, run: Any) -> Sequence[Any]:
 async def _store(claim: Job, name: str, result: Any) -> Any:
     with claim._storing():
         value = encode_result(result)
-        await claim._continue(step={"name": name, "result": value})
+        await claim._continue(step={**step_of(claim, name), "result": value})
     claim._steps.failed.pop(name, None)
     # The first attempt gets the same result as a retry.
     return decode_result(value)

@@ -13,7 +13,7 @@ from ._awaiting import all_awaited, must_await
 from ._checked_changes import needs_read, result_of
 from ._contract import TupletError
 from ._failure import Discarded
-from ._grid import Queries, delete_of, increment_of, put_of, update_of
+from ._grid import Queries, delete_of, increment_of, put_of, split_options, update_of
 from ._lost_edits import LostEdits
 from ._lost_takes import despite_cancel
 from ._named import T, accepted, names_of, type_of
@@ -203,8 +203,8 @@ class Transaction(Queries):
         self, template: Template, values: Mapping[Any, Any] | None = None, /, **named: Any
     ) -> None:
         """See `Space.update`. If no tuple matches at the commit, raises CONDITION_FAILED there."""
-        values = {**(values or {}), **named}
-        self._add(update_of(template, values), template)
+        values, options = split_options(template, values, named)
+        self._add(update_of(template, values, options), template)
         self._edits.on_updated(first_of(template), values)
 
     def delete(self, tag: Any, key: Any) -> None:

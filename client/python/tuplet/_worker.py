@@ -16,6 +16,7 @@ from ._claim import Batch, Claim, SyncBatch, SyncClaim, finished, whole
 from ._contract import CONTINUING, FULL, TupletError, log
 from ._failure import (
     POSTPONE_SECONDS,
+    SLEPT,
     Failure,
     Postponed,
     Suspended,
@@ -25,8 +26,9 @@ from ._failure import (
 )
 from ._handler_loop import Activity, current_activity, observe
 from ._named import T
-from ._scopes import current_handler
+from ._scopes import current_handler, current_step
 from ._space_calls import SpaceCalls
+from ._stored_steps import StepChanges
 from ._stream import WorkStream, key_of
 from ._threads import guarded, resolved, wait_all
 from ._values import Seconds, Template, duration_of, is_tuple, shown
@@ -53,6 +55,7 @@ class WorkerOptions(TypedDict, Generic[T], total=False):
     on_failure: Callable[[BaseException, Claim[T]], object] | None
     batch_wait: Seconds | None
     offline_timeout: Seconds
+    step_changes: StepChanges | None
 
 
 class Worker:
@@ -72,11 +75,13 @@ class Worker:
         handler: Any,
         on_dead: Any,
         on_failure: Any,
+        step_changes: StepChanges,
     ) -> None:
         self._space = space
         # The workers of its client.
         self._running = running
         self._options, self._template = start.claim_options, template
+        self._step_changes = step_changes
         self._handler, self._on_dead, self._on_failure = handler, on_dead, on_failure or _warn
         self._loop = asyncio.get_running_loop()
         observe(self._loop)
@@ -139,7 +144,9 @@ class Worker:
     def _start(self, jobs: list[Any]) -> None:
         """Runs the handler for a job or a batch, and `on_dead` for each job that is ending."""
         claims = [
-            Claim(self._space, stored, self._options, self._template, self._stream)
+            Claim(
+                self._space, stored, self._options, self._template, self._step_changes, self._stream
+            )
             for stored in jobs
         ]
         self._claims.update((key_of(claim._stored), claim) for claim in claims)
@@ -184,6 +191,15 @@ class Worker:
             if claim.lost.reason == "CLAIM_LOST" and error is None:
                 self._report(claim.lost, claim)
             claim._end(release={})
+        elif outcome is SLEPT:
+            text = (
+                "the handler has returned the result of claim.sleep, which would complete the job;"
+                " to run the job again later, use claim.snooze; to complete it after the sleep,"
+                " return nothing"
+            )
+            # Unlike a Failure of the handler, this is logged also if the worker has `on_dead`.
+            self._report(TupletError("REQUEST_INVALID", text), claim)
+            claim._end(fail=Failure(text, retry=False)._fields())
         elif error is None:
             try:
                 results: Any = () if outcome is None else outcome
@@ -236,6 +252,8 @@ class _Run:
         self._task: asyncio.Task[Any] | None = None
         self._has_ended = False
         self._activity = Activity()
+        # The spaces and tags that it has changed outside steps.
+        self.borrowed: set[tuple[str, bytes]] = set()
         for claim in claims:
             claim._run = self
 
@@ -298,6 +316,7 @@ class _Run:
             raise first._mismatch
         _current.set(worker)
         current_handler.set(self)
+        current_step.set(())
         current_activity.set(self._activity)
         handler = worker._on_dead if first.ending else worker._handler
         is_batch = worker._options.batch and not first.ending
