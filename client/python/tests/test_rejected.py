@@ -26,6 +26,7 @@ class Whole(BaseModel):
     id: int
     low: int
     high: int
+    _unit: str = "m"
 
     @model_validator(mode="after")
     def is_in_order(self):
@@ -214,6 +215,7 @@ async def test_a_tuple_that_is_rejected_as_a_whole_shows_only_its_key(space, kin
     await space.put(("span", 1, 3, 2))
     [span] = await space.read_many(where(kind))
     assert span.id == 1 and "out of order" in repr(span)
+    assert kind is Plain or span._unit == "m"
     with pytest.raises(TupletError, match="out of order"):
         print(span.low)
     for read in (space.get(kind, 1), space.transact(lambda tx: tx.read_if_exists(where(kind)))):

@@ -50,7 +50,7 @@ def guarded_model(cls: Any, values: dict[str, Any], state: dict[str, Any] | None
     model: Any = object.__new__(_guarded_class(cls))
     extra: Any = {} if cls.model_config.get("extra") == "allow" else None
     fresh = {"__dict__": values, "__pydantic_fields_set__": {*values}, "__pydantic_extra__": extra}
-    model.__setstate__(state or fresh)
+    model.__setstate__(state or {**fresh, "__pydantic_private__": None})
     if not state:
         with suppress(Exception):  # This sets private attributes, and may use a rejected field.
             model.model_post_init(None)
