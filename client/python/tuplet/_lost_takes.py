@@ -2,14 +2,13 @@
 
 import asyncio
 import re
-import weakref
 from collections.abc import Awaitable
 from typing import Any
 
 from ._handler_loop import race_of
 
-# asyncio does not tell when a task is awaited again, so a paused take checks this often.
-_CHECK_SECONDS = 0.02
+# asyncio does not tell when a task is awaited again, so a paused take checks, ever more rarely.
+_CHECK_SECONDS_MIN, _CHECK_SECONDS_MAX = 0.01, 1
 
 
 def awaited_take() -> asyncio.Task[Any] | None:
@@ -33,21 +32,10 @@ def is_abandoned(task: asyncio.Task[Any]) -> bool:
 
 
 async def until_awaited(task: asyncio.Task[Any]) -> None:
-    """The timer holds the task only weakly, so it ends when the program drops the task."""
-    loop = asyncio.get_running_loop()
-    awaited: asyncio.Future[None] = loop.create_future()
-    references = weakref.ref(task), weakref.ref(awaited)
-
-    def check() -> None:
-        task, awaited = references[0](), references[1]()
-        if task and awaited and not awaited.done():
-            if is_abandoned(task):
-                loop.call_later(_CHECK_SECONDS, check)
-            else:
-                awaited.set_result(None)
-
-    check()
-    await awaited
+    pause = _CHECK_SECONDS_MIN
+    while is_abandoned(task):
+        await asyncio.sleep(pause)
+        pause = min(1.1 * pause, _CHECK_SECONDS_MAX)
 
 
 async def despite_cancel[R](commit: Awaitable[R | None]) -> R | None:
