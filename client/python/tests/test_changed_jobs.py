@@ -33,8 +33,13 @@ async def charged(space):
     ],
 )
 async def test_a_new_step_fails_while_a_stored_one_is_skipped(space, charged, call):
+    claim = await space.claim(("order",))
+    assert [name for name, step in dict(claim.steps).items() if step.is_done] == [
+        "charge",
+        "mail 1",
+    ]
     with pytest.raises(TupletError, match="STEP_CHANGED: step 'pay'.*'charge'.*step_changes"):
-        await call(await space.claim(("order",)))
+        await call(claim)
 
 
 async def test_a_renamed_step_keeps_its_result_and_its_key(space, charged):
@@ -122,8 +127,8 @@ async def test_an_update_must_decide_about_a_lease_even_if_a_field_has_that_name
         def __post_init__(self):
             assert self.lease
 
-    one = where(Car, id=1)
     await space.define(Car, key="id", unique=True)
+    one = where(Car, id=1)
     await space.put(Car(1, "offered"), lease=60)
     assert await space.update(one, lease="held", keep_lease=True)
     with pytest.raises(TupletError, match="UPDATE_AMBIGUOUS"):

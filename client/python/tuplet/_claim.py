@@ -156,7 +156,7 @@ class Claim(Generic[T]):
     @property
     def steps(self) -> Mapping[str, Step]:
         """The steps of earlier attempts, by name. In `on_dead`, these are the steps to undo."""
-        return self._steps.stored
+        return self._steps.stored.listed
 
     @overload
     async def step(self, name: str, run: Callable[[str], Awaitable[R]]) -> R: ...

@@ -5,8 +5,9 @@ A step that the handler no longer comes to may have a new name, and would then h
 """
 
 import asyncio
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 from typing import Any, NamedTuple, TypedDict
 from urllib.parse import quote
 
@@ -61,8 +62,26 @@ def idempotency_key_of(stored: Any) -> str:
     return f"{stored.original_id or stored.tuple_id}-{stored.written_at.ToMilliseconds()}"
 
 
-class StoredSteps(Mapping[str, Step]):
-    """See `Claim.steps`. Its names are the handler's. A handler that looks at a step knows it."""
+class _WatchedSteps(dict[str, Step]):
+    """Reports each name that the program looks up. A handler that only logs its steps knows none."""
+
+    visit: Callable[[str], None]
+
+    def __getitem__(self, name: str) -> Step:
+        self.visit(name)
+        return super().__getitem__(name)
+
+    def __contains__(self, name: object) -> bool:
+        self.visit(str(name))
+        return super().__contains__(name)
+
+    def get(self, name: str, default: Any = None) -> Any:
+        self.visit(name)
+        return super().get(name, default)
+
+
+class StoredSteps:
+    """The steps of earlier attempts, by the names that the present handler gives them."""
 
     def __init__(self, stored: Any, changes: StepChanges) -> None:
         job, renamed = stored.job, changes.get("renamed", {})
@@ -84,24 +103,15 @@ class StoredSteps(Mapping[str, Step]):
         }
         self._all_visited: tuple[asyncio.AbstractEventLoop, asyncio.Event] | None = None
 
-    def __getitem__(self, name: str) -> Step:
-        if name not in self:
-            raise KeyError(name)
-        is_done = name in self.done
-        return Step(is_done, self.result(name) if is_done else None, self.key(name))
-
-    def __contains__(self, name: object) -> bool:
-        self.visit(str(name))
-        return name in self._names
-
-    def __iter__(self) -> Iterator[str]:
-        return (name for name in self._names if name in self)
-
-    def __len__(self) -> int:
-        return len(self._names)
-
-    def __repr__(self) -> str:
-        return f"<steps {list(self._names)}>"
+    @cached_property
+    def listed(self) -> Mapping[str, Step]:
+        """See `Claim.steps`."""
+        steps = _WatchedSteps()
+        steps.visit = self.visit
+        for name in self._names:
+            is_done = name in self.done
+            steps[name] = Step(is_done, self.result(name) if is_done else None, self.key(name))
+        return steps
 
     def name_in_job(self, name: str) -> str:
         return self._names.get(name, name)
