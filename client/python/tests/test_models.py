@@ -5,6 +5,7 @@ import enum
 import pickle
 import subprocess
 import sys
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
@@ -279,17 +280,18 @@ async def test_a_step_result_that_no_longer_fits_ends_its_job_but_not_the_histor
         (lambda tx, ride: tx.update(where(Ride, id=1), stops=ride.stops), False),
     ],
 )
-async def test_a_change_of_a_nested_model_that_is_not_put_gets_a_warning(
-    rides, logged, store, is_lost
-):
+async def test_a_change_of_a_nested_model_that_is_not_put_is_refused(rides, store, is_lost):
     async def reroute(tx):
         ride = await tx.get(Ride, 1)
         ride.stops[0].city = "Bonn"
         store(tx, ride)
 
     await rides.put(Ride(id=1, km=2, stops=[Stop(cityName="Ulm")]))
-    await rides.transact(reroute)
-    assert ("field stops of tag 'ride'" in logged()) == is_lost
+    with (
+        pytest.raises(TupletError, match="field stops of tag 'ride'") if is_lost else nullcontext()
+    ):
+        await rides.transact(reroute)
+    assert (await rides.get(Ride, 1)).stops[0].city == ("Ulm" if is_lost else "Bonn")
 
 
 class Street(BaseModel):

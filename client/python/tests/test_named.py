@@ -3,6 +3,7 @@
 import asyncio
 import math
 import pickle
+from contextlib import nullcontext
 from dataclasses import InitVar, dataclass, make_dataclass, replace
 from typing import Any, ClassVar, Literal, NewType, Union
 
@@ -156,7 +157,7 @@ class Cart:
         (lambda tx, cart: tx.update(where(Cart, id=1), state="paid", items=cart.items), False),
     ],
 )
-async def test_a_change_that_is_not_put_gets_a_warning(space, logged, store, is_lost):
+async def test_a_change_that_is_not_put_is_refused(space, store, is_lost):
     async def pay(tx):
         cart = await tx.get(Cart, 1)
         cart.state = "paid"
@@ -165,10 +166,13 @@ async def test_a_change_that_is_not_put_gets_a_warning(space, logged, store, is_
 
     await space.define(Cart, key="id", unique=True)
     await space.put(Cart(1, "open", {"tea": [1]}))
-    await space.transact(pay)
-    assert [f"field {name} of tag 'cart'" in logged() for name in ("state", "items")] == [
-        is_lost
-    ] * 2
+    with (
+        pytest.raises(TupletError, match="field state of tag 'cart'") if is_lost else nullcontext()
+    ):
+        await space.transact(pay)
+    assert [cart.state for cart in await space.read_many(where(Cart))] == [
+        "open" if is_lost else "paid"
+    ]
 
 
 async def test_mistakes_name_the_field(seats):

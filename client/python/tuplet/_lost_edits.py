@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from ._contract import warn_once
+from ._contract import TupletError
 from ._models import dumped
 from ._named import fields_by_name, is_type
 from ._values import Field, first_of
@@ -31,15 +31,15 @@ class LostEdits:
         if self._copies:
             self._stored.append((tag, dumped(values)))
 
-    def warn(self) -> None:
-        """This is not an error, because the program may have changed the object for its own use."""
+    def check(self) -> None:
+        """Raises REQUEST_INVALID if the commit would leave out a change."""
         for fields, copy in self._copies.values():
             tag = first_of(fields)
             for name, value in _values(fields).items():
                 others = (values for its_tag, values in self._stored if its_tag == tag)
                 if not _has(copy, name, value) and not any(_has(x, name, value) for x in others):
-                    field = f"field {name} of tag {tag!r}"
-                    warn_once(f"a transaction has changed {field}; to store that, call tx.put")
+                    text = f"the transaction has changed field {name} of tag {tag!r}, but not stored it"
+                    raise TupletError("REQUEST_INVALID", text, "Call tx.put, or change a copy.")
 
 
 def _values(fields: Any) -> Mapping[Any, Any]:

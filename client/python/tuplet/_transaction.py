@@ -364,6 +364,7 @@ class Transaction(Queries):
             if self._reading.locked():
                 text = "the function has returned while a read of `tx` was running"
                 raise TupletError("REQUEST_INVALID", text, "Await each read.")
+            self._edits.check()
             async with self._reading:
                 await self._check_changes()
             return result, next(filter(None, self._mismatches.values()), None)
@@ -396,7 +397,6 @@ class Transaction(Queries):
             raise
         for claim in self._claims:
             claim._completed_elsewhere()
-        self._edits.warn()
         return None
 
 
