@@ -31,5 +31,6 @@ public final class Admin {
     var request = DropSpaceRequest.newBuilder().setName(name);
     request.setRequestId(Space.newId().getRequestId());
     sender.unary("AdminService/DropSpace", request.build(), Empty.getDefaultInstance());
+    sender.names.remove(name);
   }
 }

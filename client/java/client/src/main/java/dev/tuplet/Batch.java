@@ -136,7 +136,7 @@ public final class Batch<T extends Record> {
     Scopes.HANDLER.set(steps);
     Throwable error = null;
     try {
-      if (!claims.get(0).worker.isRunning() || claims.stream().allMatch(Claim::isOver))
+      if (!claims.get(0).worker.mayBegin() || claims.stream().allMatch(Claim::isOver))
         throw new Steps.Postponed(ClaimRelease.newBuilder().setUnstarted(true));
       handler.handle(this);
     } catch (Throwable thrown) {

@@ -107,6 +107,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
   final StoredTuple stored;
   final ClaimToken version;
   final Steps steps = new Steps(this);
+  final Origins origins;
   private final Space space;
   private final Template<T> template;
   private final AtomicBoolean hasOutcome = new AtomicBoolean();
@@ -130,6 +131,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
     this.template = template;
     this.stored = stored;
     this.worker = worker;
+    origins = new Origins(space).add(stored.getTuple(), Origins.Use.TAKEN);
     version = versionOf(stored);
     place = stored.getJob().getPlace();
   }
@@ -187,7 +189,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
     var all = new LinkedHashMap<String, BegunStep>();
     for (var step : stored.getJob().getStepsList()) {
       var taken = step.getTuplesList().stream().map(each -> Values.decodeTuple(each, Tuple.class));
-      var result = step.getTuplesCount() > 0 ? taken.toList() : Values.decode(step.getResult());
+      var result =
+          step.getTuplesCount() > 0 ? taken.toList() : StepResults.decode(step.getResult());
       all.put(step.getName(), new BegunStep(true, result, steps.keyOf(step.getName())));
     }
     for (var name : stored.getJob().getBegunStepsList())
@@ -224,6 +227,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
    * @param name 1 to 200 characters. Each step of a handler needs its own
    * @param type the class of the result, which can be any field of a tuple. Put a list or a map
    *     into a record. The steps of a tuple can store 256 KiB in total
+   * @throws IllegalStateException inside a transaction of Spring, which could roll the step back
    * @throws Exception what the step has thrown
    */
   public <V> V step(String name, Class<V> type, Step<? extends V> step) throws Exception {
@@ -296,7 +300,10 @@ public final class Claim<T extends Record> implements AutoCloseable {
   private <U extends Record> List<U> await(Wait.Builder wait, Template<U> other, int count) {
     if (count == 0) return List.of();
     wait.setTemplate(other.unsorted()).setCount(count);
-    return steps.await(wait).getTuplesList().stream().map(other::decode).toList();
+    space.names().check(other.named);
+    var taken = steps.await(wait).getTuplesList();
+    for (var tuple : taken) origins.add(tuple, Origins.Use.GONE);
+    return Misfit.listing(taken.stream().map(tuple -> Misfit.decode(other, tuple)).toList());
   }
 
   /** A negative time counts as 0, because a handler can compute it from a past date. */
@@ -366,7 +373,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
     check();
     Consumer<dev.tuplet.v1.Transaction> commit =
         all -> Sender.join(end(Sender.checked(Report.newBuilder().setCommit(all))));
-    return new Committer(space, commit, wait -> steps.leave(wait, 0))
+    return new Committer(space, commit, wait -> steps.leave(wait, 0), origins)
         .run(
             Sender.FOREVER,
             place,
@@ -460,8 +467,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
     var report = Report.newBuilder();
     var commit = report.getCommitBuilder().setPlace(place);
     commit.addChanges(Change.newBuilder().setComplete(version));
-    for (var result : results)
-      commit.addChanges(Change.newBuilder().setWrite(Write.of(result).encode()));
+    for (var result : space.checked(results))
+      commit.addChanges(Change.newBuilder().setWrite(result.encode(origins::encode)));
     return Sender.checked(report);
   }
 
@@ -472,7 +479,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** Runs a transaction whose first change is a step. */
   <V> V commitStep(Function<Transaction, V> body) {
-    var committer = new Committer(space, this::sendStep, wait -> steps.leave(wait, 1));
+    var committer = new Committer(space, this::sendStep, wait -> steps.leave(wait, 1), origins);
     V result = committer.run(Sender.FOREVER, place, body);
     place = ByteString.EMPTY;
     return result;

@@ -19,16 +19,26 @@ final class Committer {
   private final Space space;
   private final Consumer<dev.tuplet.v1.Transaction> commit;
   private final Consumer<Wait.Builder> leave;
+  private final Origins origins;
+
+  /** Set once an increment may have failed only because its type is too small. */
+  private boolean readsCounters;
 
   /**
    * @param commit sends the commit of a run, and waits for its answer
    * @param leave gets what a run waits for. If it returns, this thread waits. Null if the
    *     transaction has no claim
+   * @param origins the tuples that the program has read before the transaction
    */
-  Committer(Space space, Consumer<dev.tuplet.v1.Transaction> commit, Consumer<Wait.Builder> leave) {
+  Committer(
+      Space space,
+      Consumer<dev.tuplet.v1.Transaction> commit,
+      Consumer<Wait.Builder> leave,
+      Origins origins) {
     this.space = space;
     this.commit = commit;
     this.leave = leave;
+    this.origins = origins;
   }
 
   static <V> Function<Transaction, V> returningNull(Consumer<Transaction> body) {
@@ -50,7 +60,7 @@ final class Committer {
     for (int conflicts = 0; ; ) {
       var header = dev.tuplet.v1.Transaction.newBuilder().setId(id).setConflicts(conflicts);
       if (conflicts > 0) header.setLongestRun(Values.duration(Duration.ofNanos(longestRunNanos)));
-      var run = new Transaction(space, header.setPlace(place));
+      var run = new Transaction(space, header.setPlace(place), origins.copy(), readsCounters);
       try {
         V result = apply(run, body);
         long sentNanos = System.nanoTime();
@@ -115,6 +125,10 @@ final class Committer {
       run.claims.forEach(Claim::reopen);
       if (!(error instanceof TupletException own)) throw error;
       var explained = run.explain(own);
+      if (run.mayHaveOverflowed(explained)) {
+        readsCounters = true;
+        throw own.as("CONFLICT", true);
+      }
       if (!TupletException.has(own, "MUST_WAIT")) throw explained;
       throw run.waitFor(explained.condition().orElse(null), own.place);
     }
@@ -128,6 +142,8 @@ final class Committer {
     if (leave != null) leave.accept(Wait.newBuilder().addAllChecks(run.checks).setPlace(place));
     var request = CommitRequest.newBuilder().setTransaction(reads(run).setPlace(place));
     var sent = space.send(request.setAwaitConflict(true), left, space.sender.timeout);
+    if (run.discarded.missing instanceof Template<?> template)
+      space.names().watch(template.named, sent, sent::completeExceptionally);
     var conflict = conflictOf(() -> Sender.unchecked(() -> Sender.await(sent)));
     if (conflict != null) return conflict;
     var missing = run.discarded.missing;

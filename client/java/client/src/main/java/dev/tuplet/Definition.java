@@ -1,10 +1,12 @@
 package dev.tuplet;
 
 import dev.tuplet.v1.Rate;
+import java.lang.reflect.Type;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 import java.util.regex.Pattern;
 
@@ -51,7 +53,7 @@ public final class Definition {
 
   /** Sets the key: up to 8 fields that group the tuples. */
   public Definition key(String... fields) {
-    var paths = Arrays.stream(fields).map(this::path).toList();
+    var paths = Arrays.stream(fields).map(field -> path(field, FieldTypes::checkKey)).toList();
     return with(copy -> copy.clearKeyFields().addAllKeyFields(paths));
   }
 
@@ -93,7 +95,7 @@ public final class Definition {
 
   /** Sets the field with a job's priority. Higher numbers run first. */
   public Definition priority(String field) {
-    return with(copy -> copy.setPriorityField(path(field)));
+    return with(copy -> copy.setPriorityField(path(field, FieldTypes::checkNumber)));
   }
 
   /** Sets how many jobs can run at the same time, across all workers. */
@@ -127,9 +129,16 @@ public final class Definition {
     return new Definition(tags, copy.build());
   }
 
-  private String path(String field) {
-    var types = tags.stream().map(tag -> tag instanceof Class<?> type ? type : Tuple.class);
-    var paths = types.map(type -> Template.path(type, field)).distinct().toList();
+  /** The record of each tag, or Tuple. */
+  List<Class<?>> types() {
+    return tags.stream()
+        .<Class<?>>map(tag -> tag instanceof Class<?> type ? type : Tuple.class)
+        .toList();
+  }
+
+  private String path(String field, BiConsumer<String, Type> check) {
+    for (var type : types()) check.accept(field, FieldTypes.at(type, Template.path(type, field)));
+    var paths = types().stream().map(type -> Template.path(type, field)).distinct().toList();
     if (paths.size() == 1) return paths.get(0);
     throw new IllegalArgumentException(field + " must have the same position in each of " + tags);
   }

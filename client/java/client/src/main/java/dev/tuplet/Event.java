@@ -66,6 +66,18 @@ public record Event<T extends Record>(
     RESTARTED
   }
 
+  /** Returns the tuple. Throws {@code FIELD_MISMATCH} if it does not fit its record. */
+  @Override
+  public T tuple() {
+    return Misfit.use(tuple);
+  }
+
+  /** Returns the old tuple. Throws {@code FIELD_MISMATCH} if it does not fit its record. */
+  @Override
+  public T old() {
+    return Misfit.use(old);
+  }
+
   static EventKind encode(Kind kind) {
     return kind == Kind.SYNCED || kind == Kind.RESTARTED
         ? EventKind.EVENT_KIND_PRESENT
@@ -77,8 +89,10 @@ public record Event<T extends Record>(
     var tuple = event.getStored().getTuple();
     return new Event<>(
         kind,
-        event.hasStored() && template.matches(tuple) ? template.decode(tuple) : null,
-        event.hasOld() && template.matches(event.getOld()) ? template.decode(event.getOld()) : null,
+        event.hasStored() && template.matches(tuple) ? Misfit.decode(template, tuple) : null,
+        event.hasOld() && template.matches(event.getOld())
+            ? Misfit.decode(template, event.getOld())
+            : null,
         event.getStored().getTupleId(),
         event.getReason(),
         Jobs.Outcome.decode(event.getOutcome()),

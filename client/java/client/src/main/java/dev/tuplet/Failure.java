@@ -16,6 +16,15 @@ import java.util.concurrent.ExecutionException;
 public final class Failure extends RuntimeException {
   private static final long serialVersionUID = 1;
 
+  /** A mistake in a handler's code. Its job is dead at once, because a retry would not help. */
+  static final class Misuse extends IllegalStateException {
+    private static final long serialVersionUID = 1;
+
+    Misuse(String text) {
+      super(text);
+    }
+  }
+
   /** The servers keep no more of a reason. */
   private static final int REASON_CHARACTERS_MAX = 500;
 
@@ -69,7 +78,10 @@ public final class Failure extends RuntimeException {
     var start = text.substring(0, Math.min(text.length(), REASON_CHARACTERS_MAX));
     // Replaces halves of surrogate pairs, which cannot be stored.
     var reason = new String(start.getBytes(StandardCharsets.UTF_8), StandardCharsets.UTF_8);
-    var encoded = ClaimFailure.newBuilder().setReason(reason).setFinal(failure.isFinal);
+    var encoded =
+        ClaimFailure.newBuilder()
+            .setReason(reason)
+            .setFinal(failure.isFinal || error instanceof Misuse);
     if (failure.retryIn != null) encoded.setRetryIn(Values.duration(failure.retryIn));
     return encoded.build();
   }

@@ -7,14 +7,22 @@ import dev.tuplet.v1.CommitResponse;
 import dev.tuplet.v1.DefineRequest;
 import dev.tuplet.v1.ListDefinitionsRequest;
 import java.lang.System.Logger.Level;
+import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.function.Consumer;
 
 /** The methods of a {@link Space} that define tags, change records, and read pages. */
 public abstract sealed class Grid extends Reads permits Space {
   Grid() {}
+
+  /**
+   * Commits one change of a transaction, and returns the sum of an increment, or else true. Empty
+   * if no tuple matches.
+   */
+  abstract Optional<Object> edit(Duration wait, Consumer<Transaction> change);
 
   /** Returns the name of the space. */
   public abstract String name();
@@ -27,7 +35,10 @@ public abstract sealed class Grid extends Reads permits Space {
    * {@code DEFINITION_DIFFERS}. With a lower one, it changes nothing, and logs a warning.
    */
   public void define(Definition definition) {
+    // The servers compare the names themselves if the definition has any.
+    if (definition.encoded.getFieldsCount() == 0) definition.types().forEach(names()::check);
     var answer = call(DefineRequest.newBuilder().setDefinition(definition.encoded)).getDefine();
+    names().learn(answer.hasNewer() ? answer.getNewer() : definition.encoded);
     if (!answer.hasNewer()) return;
     var text = "space %s keeps its newer definition {%s}; to replace it, pass version %d";
     var kept = TextFormat.printer().shortDebugString(answer.getNewer());
@@ -48,7 +59,14 @@ public abstract sealed class Grid extends Reads permits Space {
    * with the old tuple.
    */
   public void put(Record tuple) {
-    var written = commit(Transaction.putting(tuple)).getWritten();
+    var space = (Space) this;
+    var write = space.checked(tuple);
+    if (Origins.mustReadFirst(space, write.tuple())) {
+      space.transact(tx -> tx.put(tuple));
+      return;
+    }
+    var put = write.encodePut(record -> Origins.encodeAlone(space, record));
+    var written = commit(Change.newBuilder().setPut(put)).getWritten();
     if (Write.of(tuple).delay() != null) Scopes.checkNotOwnJob(written.getTupleId());
   }
 
@@ -64,15 +82,12 @@ public abstract sealed class Grid extends Reads permits Space {
    * Atomically sets fields of one match, and returns false if there is none. Its other fields and
    * its lease stay, and a job continues as it was. Fields, template and wait are as in {@link
    * #increment}. Fails with {@code ROUTE_CHANGES} if the key would change.
+   *
+   * <p>Fails with {@code FIELD_MISMATCH} if the record would reject the result. If its constructor
+   * has code, the call reads the tuple for that.
    */
   public boolean update(Template<?> template, Map<String, ?> values) {
-    try {
-      commit(Transaction.updating(template, values));
-      return true;
-    } catch (TupletException error) {
-      if (TupletException.has(error, "CONDITION_FAILED")) return false;
-      throw error;
-    }
+    return edit(Duration.ZERO, tx -> tx.update(template, values)).isPresent();
   }
 
   /** Like {@link #update(Template, Map)}, for one field. */
@@ -83,16 +98,10 @@ public abstract sealed class Grid extends Reads permits Space {
   /**
    * Adds to a number in a match, and returns the sum, or nothing if no tuple matches. The field is
    * a component or a position. The template needs plain values for its tag and its key. Waits like
-   * {@link #put}.
+   * {@link #put}, and checks the result like {@link #update(Template, Map)}.
    */
   public Optional<Number> increment(Template<?> template, String field, Number delta) {
-    try {
-      var sum = commit(Transaction.incrementing(template, field, delta, false)).getSum();
-      return Optional.of((Number) Values.decode(sum));
-    } catch (TupletException error) {
-      if (TupletException.has(error, "CONDITION_FAILED")) return Optional.empty();
-      throw error;
-    }
+    return edit(Duration.ZERO, tx -> tx.increment(template, field, delta)).map(Number.class::cast);
   }
 
   /**

@@ -34,7 +34,13 @@ public final class Jobs {
   }
 
   /** A job in the history. The reason says why it has failed, or was cancelled or deleted. */
-  public record Finished<T>(T tuple, long id, Outcome outcome, String reason, Instant endedAt) {}
+  public record Finished<T>(T tuple, long id, Outcome outcome, String reason, Instant endedAt) {
+    /** Returns the tuple. Throws {@code FIELD_MISMATCH} if it does not fit its record. */
+    @Override
+    public T tuple() {
+      return Misfit.use(tuple);
+    }
+  }
 
   private final Space space;
 
@@ -76,6 +82,7 @@ public final class Jobs {
   public <T extends Record> List<Finished<T>> history(
       Template<T> template, int limit, Outcome... outcomes) {
     Scopes.checkSpaceCall(space);
+    space.names().check(template.named);
     var request = SearchHistoryRequest.newBuilder().setSpace(space.name());
     for (var outcome : outcomes) request.addOutcomes(JobOutcome.valueOf("JOB_OUTCOME_" + outcome));
     // A take enters the history with its receipt.
@@ -86,7 +93,7 @@ public final class Jobs {
       request.setTemplate(template.unsorted()).setLimit(Math.min(1_000, limit - jobs.size()));
       page = space.sender.unary("JobService/SearchHistory", request.build(), page);
       for (var job : page.getJobsList()) {
-        var tuple = template.decode(job.getStored().getTuple());
+        var tuple = Misfit.decode(template, job.getStored().getTuple());
         var outcome = Outcome.decode(job.getOutcome());
         var at = Values.instant(job.getEndedAt());
         jobs.add(new Finished<>(tuple, job.getStored().getTupleId(), outcome, job.getReason(), at));
@@ -100,7 +107,7 @@ public final class Jobs {
   /** Can change millions of jobs, so it has the longest timeout, and can fail halfway. */
   long change(Template<?> template, ChangeJobsRequest.Builder request) {
     Scopes.checkSpaceCall(space);
-    Space.checkInterrupt();
+    space.names().check(template.named);
     var sent = space.send(request.setTemplate(template.encoded), Duration.ZERO, Sender.TIMEOUT_MAX);
     try {
       return Sender.join(sent).getChangeJobs().getCount();

@@ -17,6 +17,8 @@ import java.time.Instant;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.stream.IntStream;
 
 /**
  * A condition for one field of a {@link Template}. The bounds of a range are numbers, strings, byte
@@ -48,7 +50,10 @@ public final class Match {
           Map.entry(List.class, Kind.KIND_LIST),
           Map.entry(Map.class, Kind.KIND_RECORD));
 
-  private final Matcher matcher;
+  /** A decimal matches the texts of its value with up to this many places. */
+  private static final int SCALE_MAX = 20;
+
+  final Matcher matcher;
   private final String text;
 
   Match(Matcher.Builder matcher, String text) {
@@ -107,7 +112,11 @@ public final class Match {
 
   /** Matches any of these values, up to 256. */
   public static Match oneOf(Object... values) {
-    var encoded = AnyOf.newBuilder().addAllValues(Values.encodeAll(Arrays.asList(values)));
+    var encoded = AnyOf.newBuilder();
+    for (var value : values)
+      if (value instanceof BigDecimal decimal)
+        encoded.addAllValues(Values.encodeAll(textsOf(decimal)));
+      else encoded.addValues(Values.encode(FieldTypes.checkedKey(value)));
     return new Match(Matcher.newBuilder().setAnyOf(encoded), "one of " + Arrays.toString(values));
   }
 
@@ -164,6 +173,7 @@ public final class Match {
           "Match.rest() must be the last field; use Match.any() for a single one");
     if (field instanceof Match match) return match.matcher;
     if (field == Object.class) return ANY.matcher;
+    if (FieldTypes.hasDecimal(field, true)) return byValue(field).matcher;
     if (!(field instanceof Class<?> type))
       return Matcher.newBuilder().setActual(Values.encode(field)).build();
     var kind = KINDS.get(MethodType.methodType(type).wrap().returnType());
@@ -175,16 +185,36 @@ public final class Match {
             + " of a whole tuple must be a record, which in Kotlin needs @JvmRecord");
   }
 
+  /** Matches a value that contains decimals, for which 1.0 equals 1.00. */
+  private static Match byValue(Object value) {
+    return switch (value) {
+      case Optional<?> optional -> byValue(optional.get());
+      case List<?> list -> list(list.toArray());
+      case Map<?, ?> map -> record(Values.entries(map, each -> each));
+      case Record record -> record(Values.components(record));
+      default -> oneOf(value);
+    };
+  }
+
+  private static List<String> textsOf(BigDecimal decimal) {
+    int shortest = decimal.stripTrailingZeros().scale();
+    return IntStream.concat(
+            IntStream.of(shortest, decimal.scale()),
+            IntStream.rangeClosed(Math.max(shortest, -SCALE_MAX), SCALE_MAX))
+        .mapToObj(scale -> decimal.setScale(scale).toString())
+        .distinct()
+        .toList();
+  }
+
   private static Match range(Range.Builder range, String text) {
     return new Match(Matcher.newBuilder().setRange(range), text);
   }
 
   private static Bound.Builder bound(Object value, boolean exclusive) {
-    if (value instanceof BigDecimal)
+    if (value instanceof BigDecimal || value instanceof Enum)
       throw new IllegalArgumentException(
-          "a BigDecimal is stored as a string, so "
-              + value
-              + " cannot be a bound; store a long, such as cents");
+          "a %s is stored as a string, so %s cannot be a bound; store a long, such as cents"
+              .formatted(value instanceof Enum ? "constant" : "BigDecimal", value));
     return Bound.newBuilder().setValue(Values.encode(value)).setExclusive(exclusive);
   }
 }

@@ -109,7 +109,7 @@ final class Matching {
     return Double.isNaN(number) ? number : new BigDecimal(number);
   }
 
-  private static List<Object> keys(List<Value> values) {
+  static List<Object> keys(List<Value> values) {
     return values.stream().map(Matching::key).toList();
   }
 }

@@ -30,8 +30,10 @@ public final class Readers {
       String name, Template<T> template, Event.Kind... kinds) {
     var request = CreateReaderRequest.newBuilder().setName(name).setTemplate(template.encoded);
     for (var kind : kinds) request.addKinds(Event.encode(kind));
+    space.names().check(template.named);
     space.call(request);
-    return Template.of("tuplet/event", name, Match.rest()).decodedBy(job -> decode(template, job));
+    return Template.of("tuplet/event", name, Match.rest())
+        .decodedBy(template.named, job -> decode(template, job));
   }
 
   /** Returns the readers, sorted by name. */

@@ -8,6 +8,7 @@ import dev.tuplet.v1.GetRequest;
 import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.ReadResponse;
 import dev.tuplet.v1.Reply;
+import dev.tuplet.v1.StoredTuple;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
@@ -16,6 +17,9 @@ import java.util.Optional;
 /**
  * The reads that a {@link Space} and a {@link Transaction} have in common. They find tuples in all
  * states but handed. On a space, pass states to narrow the search.
+ *
+ * <p>In a list, a tuple that does not fit its record throws {@code FIELD_MISMATCH} when you get
+ * this element. {@link TupletException#condition} then has the tuple.
  */
 public abstract sealed class Reads permits Grid, Transaction {
   /** A response holds up to this many tuples. A higher limit asks for all matches, or an error. */
@@ -25,9 +29,11 @@ public abstract sealed class Reads permits Grid, Transaction {
 
   abstract Reply call(Message.Builder request);
 
-  /** Gets each tuple that a read returns. */
-  <T extends Record> T noted(T tuple) {
-    return tuple;
+  abstract Names names();
+
+  /** Gets each tuple that a read returns. The record can be a {@link Misfit}. */
+  <T extends Record> T noted(T record, dev.tuplet.v1.Tuple tuple, boolean isTaken) {
+    return record;
   }
 
   /** Returns a match without removing it, or nothing. Does not wait. */
@@ -72,7 +78,7 @@ public abstract sealed class Reads permits Grid, Transaction {
   /** Returns the number of matches. */
   public long count(Template<?> template, State... states) {
     var request = CountRequest.newBuilder().setTemplate(template.encoded);
-    return call(request.addAllStates(Space.encode(states))).getCount().getCount();
+    return call(template.named, request.addAllStates(Space.encode(states))).getCount().getCount();
   }
 
   /**
@@ -108,30 +114,45 @@ public abstract sealed class Reads permits Grid, Transaction {
   ReadResponse find(Template<?> template, ReadRequest.Builder request, State... states) {
     request.setTemplate(template.encoded).addAllStates(Space.encode(states));
     if (template.order != null) request.setOrder(template.order);
-    return call(request).getRead();
+    return call(template.named, request).getRead();
+  }
+
+  /** Checks the names after the read, when they cannot be older than its tuples. */
+  private Reply call(Class<?> type, Message.Builder read) {
+    var reply = call(read);
+    names().check(type);
+    return reply;
   }
 
   <T extends Record> List<T> decode(Template<T> template, ReadResponse answer) {
-    return answer.getFoundList().stream()
-        .map(found -> noted(template.decode(found.getTuple())))
+    return Misfit.listing(decodeEach(template, answer.getFoundList(), false));
+  }
+
+  <T extends Record> List<T> decodeEach(
+      Template<T> template, List<StoredTuple> found, boolean areTaken) {
+    return found.stream()
+        .map(each -> noted(Misfit.decode(template, each.getTuple()), each.getTuple(), areTaken))
         .toList();
   }
 
   private <T extends Record> List<Optional<T>> getMany(Object tag, Class<T> type, List<?> keys) {
     if (keys.isEmpty()) return List.of();
     var request = GetRequest.newBuilder().setTag(Values.encodeTag(tag));
-    var answer = call(request.addAllKeys(Values.encodeAll(keys))).getGet();
-    var all = new ArrayList<Optional<T>>();
-    for (var found : answer.getFoundList())
-      all.add(Optional.of(noted(Values.decodeTuple(found.getTuple(), type))));
-    for (int at : answer.getMissingList()) all.add(at, Optional.empty());
-    return Collections.unmodifiableList(all);
+    for (var key : keys) request.addKeys(Values.encode(FieldTypes.checkedKey(key)));
+    var answer = call(type, request).getGet();
+    var all = new ArrayList<>(decodeEach(Template.of(type), answer.getFoundList(), false));
+    for (int at : answer.getMissingList()) all.add(at, null);
+    return Misfit.listing(all, Optional::ofNullable);
   }
 
   private Optional<Object> aggregate(
       AggregateKind kind, Template<?> template, String field, State... states) {
+    var type = FieldTypes.at(template.type, template.path(field));
+    if (kind == AggregateKind.AGGREGATE_KIND_SUM) FieldTypes.checkNumber(field, type);
+    else FieldTypes.checkSortable(field, type);
     var request = AggregateRequest.newBuilder().setKind(kind).setTemplate(template.encoded);
     request.setField(template.path(field)).addAllStates(Space.encode(states));
-    return Optional.ofNullable(Values.decode(call(request).getAggregate().getValue()));
+    return Optional.ofNullable(
+        Values.decode(call(template.named, request).getAggregate().getValue()));
   }
 }

@@ -42,6 +42,7 @@ public final class Schedules {
 
   private Optional<Instant> set(String name, SetScheduleRequest.Builder request, Record tuple) {
     request.setName(name).setTuple(Values.encodeTuple(tuple));
+    space.names().check(tuple.getClass());
     var answer = space.call(request).getSetSchedule();
     return answer.hasNext() ? Optional.of(Values.instant(answer.getNext())) : Optional.empty();
   }

@@ -4,6 +4,7 @@ import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
@@ -18,6 +19,9 @@ final class Scopes {
   static final ThreadLocal<Steps> HANDLER = new ThreadLocal<>();
 
   private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
+
+  /** Spring's record of the transaction of a thread. Null if the program does not use it. */
+  private static final Class<?> SPRING_TRANSACTIONS = springTransactions();
 
   private Scopes() {}
 
@@ -40,6 +44,54 @@ final class Scopes {
     throw TupletException.invalid(
         "a claim was called inside a transaction, but the call is not a part of it",
         "Call it before or after the transaction.");
+  }
+
+  /** A future that has timed out, was cancelled or has lost a race drops its result in silence. */
+  static void checkOutsideSupplier() {
+    var future = CompletableFuture.class.getName();
+    var caller =
+        StackWalker.getInstance()
+            .walk(
+                frames ->
+                    frames
+                        .map(StackWalker.StackFrame::getClassName)
+                        .filter(name -> name.startsWith(future))
+                        .findFirst());
+    if (!caller.orElse("").endsWith("$AsyncSupply")) return;
+    throw new IllegalStateException(
+        "a take cannot wait inside CompletableFuture.supplyAsync, because the future would lose the"
+            + " tuple if it times out or is cancelled; call take(template, wait) directly, combine"
+            + " templates with or, or use a worker");
+  }
+
+  /** A wait or an exception would roll back what a step has done, but the step stays stored. */
+  static void checkOutsideDatabaseTransaction(String step) {
+    if (!askSpring("isActualTransactionActive") || askSpring("isCurrentTransactionReadOnly"))
+      return;
+    throw new Failure.Misuse(
+        "step \""
+            + step
+            + "\" cannot run inside a database transaction, which could roll back its"
+            + " work after the step is stored; move @Transactional or the TransactionTemplate"
+            + " from the handler to the code that the step calls");
+  }
+
+  private static boolean askSpring(String question) {
+    try {
+      return SPRING_TRANSACTIONS != null
+          && (boolean) SPRING_TRANSACTIONS.getMethod(question).invoke(null);
+    } catch (ReflectiveOperationException error) {
+      throw new IllegalStateException("cannot ask Spring for its transaction", error);
+    }
+  }
+
+  private static Class<?> springTransactions() {
+    try {
+      return Class.forName(
+          "org.springframework.transaction.support.TransactionSynchronizationManager");
+    } catch (ClassNotFoundException absent) {
+      return null;
+    }
   }
 
   /** Warns if a handler has put the tuple with this id, and that is its own job. */

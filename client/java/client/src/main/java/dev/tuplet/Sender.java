@@ -7,6 +7,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -58,6 +59,9 @@ final class Sender {
 
   /** Ends sessions, workers and subscriptions. {@link #close} runs each until it is removed. */
   final Set<Runnable> onClose = ConcurrentHashMap.newKeySet();
+
+  /** By space. */
+  final Map<String, Names> names = new ConcurrentHashMap<>();
 
   final Receipts receipts = new Receipts();
   final Duration timeout;
@@ -165,13 +169,27 @@ final class Sender {
     }
   }
 
+  /** For a call that does not wait, which a thread can need to clean up after an interrupt. */
+  static <V> V despiteEarlierInterrupt(Blocking<V> code) {
+    boolean wasInterrupted = Thread.interrupted();
+    try {
+      return unchecked(code);
+    } finally {
+      if (wasInterrupted) Thread.currentThread().interrupt();
+    }
+  }
+
   /** Calls a method that Exchange does not carry. {@code type} is any message of its answer. */
   <A extends Message> A unary(String name, Message request, A type) {
-    try {
-      return retry(Duration.ZERO, () -> unaryOnce("tuplet.v1." + name, request, type, timeout));
-    } catch (InterruptedException interrupt) {
-      throw TupletException.interrupted().as("CANCELLED", false);
-    }
+    return despiteEarlierInterrupt(
+        () -> {
+          try {
+            return retry(
+                Duration.ZERO, () -> unaryOnce("tuplet.v1." + name, request, type, timeout));
+          } catch (InterruptedException interrupt) {
+            throw TupletException.interrupted().as("CANCELLED", false);
+          }
+        });
   }
 
   <A extends Message> A unaryOnce(String name, Message request, A type, Duration timeout) {
@@ -260,7 +278,9 @@ final class Sender {
   }
 
   private void drain(long endNanos, CompletableFuture<Void> closed) {
-    if (!until(endNanos).isZero() && !(operations.isEmpty() && onClose.isEmpty())) {
+    // Names can list the definitions in the background, and no caller waits for that.
+    boolean isIdle = operations.stream().allMatch(each -> each.call.hasListDefinitions());
+    if (!until(endNanos).isZero() && !(isIdle && onClose.isEmpty())) {
       onClose.forEach(Runnable::run);
       later(5, () -> drain(endNanos, closed));
       return;

@@ -34,8 +34,10 @@ import java.util.function.Function;
  * total. A call that fails throws {@link TupletException}.
  *
  * <p>An interrupt ends a call that waits for a tuple, and the tuple stays in the space. Other calls
- * finish first, so that you know their outcome. In a thread that is already interrupted, they fail
- * with {@code CANCELLED}.
+ * finish, also in a thread that is already interrupted, so a {@code finally} block can clean up.
+ *
+ * <p>If a tag has named fields, the components of its record must have these names, in this order.
+ * Otherwise, calls fail with {@code FIELD_MISMATCH}.
  */
 public final class Space extends Grid {
   private static final SecureRandom RANDOM = new SecureRandom();
@@ -58,20 +60,28 @@ public final class Space extends Grid {
    * If another tuple has the same unique key, fails with {@code KEY_EXISTS}: see {@link #put}.
    */
   public void write(Record tuple) {
-    call(writing(tuple));
+    call(writing(checked(tuple)));
   }
 
   /** Like {@link #write}, without blocking. Concurrent writes can take effect in any order. */
   public CompletableFuture<Void> writeAsync(Record tuple) {
     Scopes.checkSpaceCall(this);
-    return async(send(writing(tuple), Duration.ZERO, sender.timeout), reply -> null);
+    var request = writing(tuple);
+    var checked = names().checked(Write.of(tuple).tuple().getClass());
+    // The client must not close between the check and the write.
+    Runnable keepsOpen = checked::isDone;
+    sender.onClose.add(keepsOpen);
+    var sent = checked.thenCompose(nothing -> send(request, Duration.ZERO, sender.timeout));
+    sent.whenComplete((reply, error) -> sender.onClose.remove(keepsOpen));
+    return async(sent, reply -> null);
   }
 
   /** Writes up to 1,000 tuples, all or none. */
   public void writeMany(List<? extends Record> tuples) {
     if (tuples.isEmpty()) return;
     var request = WriteRequest.newBuilder();
-    for (var tuple : tuples) request.addItems(Write.of(tuple).encode());
+    for (var write : checked(tuples))
+      request.addItems(write.encode(record -> Origins.encodeAlone(this, record)));
     call(request);
   }
 
@@ -99,9 +109,9 @@ public final class Space extends Grid {
    * Waits for a match, removes it and returns it. No other call gets the same tuple. It is gone
    * even if your program then crashes, so use a {@link #worker} or a {@link #claim} for work.
    *
-   * <p>If the thread is interrupted while this call runs, the tuple stays in the space. But a
-   * future or coroutine that is cancelled just as this call returns drops the tuple: use a claim
-   * there.
+   * <p>If the thread is interrupted while this call runs, the tuple stays in the space. The timeout
+   * of a {@link CompletableFuture} interrupts nothing, so in {@code supplyAsync} a take that can
+   * wait throws IllegalStateException.
    *
    * <p>Skips tuples that do not fit the record. If it finds only such tuples, it throws
    * IllegalArgumentException.
@@ -117,11 +127,11 @@ public final class Space extends Grid {
   }
 
   /**
-   * Like {@link #take(Template)}, but returns nothing instead of waiting. After an interrupt, it
-   * fails with {@code CANCELLED}, and the tuple stays in the space.
+   * Like {@link #take(Template)}, but returns nothing instead of waiting. If an interrupt comes
+   * during the call, it fails with {@code CANCELLED}, and the tuple stays in the space.
    */
   public <T extends Record> Optional<T> takeIfExists(Template<T> template) {
-    return Sender.unchecked(() -> take(template, Duration.ZERO));
+    return Sender.despiteEarlierInterrupt(() -> take(template, Duration.ZERO));
   }
 
   /**
@@ -152,7 +162,7 @@ public final class Space extends Grid {
 
   /** Claims up to {@code limit} matches, 1 to 1,000, and does not wait. Each ends separately. */
   public <T extends Record> List<Claim<T>> claimMany(Template<T> template, int limit) {
-    return Sender.unchecked(() -> claimMany(template, 0, limit));
+    return Sender.despiteEarlierInterrupt(() -> claimMany(template, 0, limit));
   }
 
   /** Like {@link #claimMany(Template, int)}, but waits until it gets {@code min} matches. */
@@ -311,9 +321,8 @@ public final class Space extends Grid {
 
   /** Like {@link #transact(Duration, Consumer)}, and returns the function's result. */
   public <V> V transactAndGet(Duration wait, Function<Transaction, V> body) {
-    checkInterrupt();
     Consumer<dev.tuplet.v1.Transaction> commit = all -> Sender.join(commit(all, sender.timeout));
-    return new Committer(this, commit, null).run(wait, ByteString.EMPTY, body);
+    return new Committer(this, commit, null, new Origins(this)).run(wait, ByteString.EMPTY, body);
   }
 
   /**
@@ -327,20 +336,30 @@ public final class Space extends Grid {
   /** Like {@link #incrementOrWait(Template, String, Number)}, but gives up after this time. */
   public Optional<Number> incrementOrWait(
       Template<?> template, String field, Number delta, Duration wait) {
-    checkInterrupt();
+    if (Thread.currentThread().isInterrupted()) throw TupletException.interrupted();
+    return edit(wait, tx -> tx.incrementOrWait(template, field, delta)).map(Number.class::cast);
+  }
+
+  @Override
+  Optional<Object> edit(Duration wait, Consumer<Transaction> change) {
     var reply = new AtomicReference<Reply>();
-    var committer =
-        new Committer(this, all -> reply.set(Sender.join(commit(all, sender.timeout))), null);
+    Consumer<dev.tuplet.v1.Transaction> commit =
+        all -> reply.set(Sender.join(commit(all, sender.timeout)));
+    Function<Transaction, Number> body =
+        tx -> {
+          change.accept(tx);
+          return tx.sum;
+        };
     try {
-      committer.run(
-          wait,
-          ByteString.EMPTY,
-          Committer.returningNull(tx -> tx.incrementOrWait(template, field, delta)));
+      var known =
+          new Committer(this, commit, null, new Origins(this)).run(wait, ByteString.EMPTY, body);
+      var answer = reply.get().getCommit();
+      return Optional.of(
+          answer.hasSum() ? Values.decode(answer.getSum()) : known != null ? known : true);
     } catch (TupletException error) {
-      if (TupletException.has(error, "TUPLE_MISSING")) return Optional.empty();
+      if (TupletException.has(error, "TUPLE_MISSING", "CONDITION_FAILED")) return Optional.empty();
       throw error;
     }
-    return Optional.of((Number) Values.decode(reply.get().getCommit().getSum()));
   }
 
   /**
@@ -412,6 +431,7 @@ public final class Space extends Grid {
     if (limit < 1) throw new IllegalArgumentException("limit must be at least 1, got " + limit);
     var request = ListWaitQueuesRequest.newBuilder().setTemplate(template.encoded).setLimit(limit);
     var answer = call(request).getListWaitQueues();
+    names().check(template.named);
     var queues = answer.getQueuesList().stream().map(WaitQueue::decode).toList();
     return new WaitQueue.Listing(queues, answer.getTruncated());
   }
@@ -439,8 +459,25 @@ public final class Space extends Grid {
   @Override
   Reply call(Message.Builder request) {
     Scopes.checkSpaceCall(this);
-    checkInterrupt();
     return Sender.join(send(request, Duration.ZERO, sender.timeout));
+  }
+
+  @Override
+  Names names() {
+    return sender.names.computeIfAbsent(name, key -> new Names(this));
+  }
+
+  /** Checks the names of a record that will be written. */
+  Write checked(Record tuple) {
+    var write = Write.of(tuple);
+    names().check(write.tuple().getClass());
+    return write;
+  }
+
+  List<Write> checked(List<? extends Record> tuples) {
+    var writes = tuples.stream().map(Write::of).toList();
+    writes.stream().map(write -> write.tuple().getClass()).distinct().forEach(names()::check);
+    return writes;
   }
 
   CompletableFuture<Reply> commit(dev.tuplet.v1.Transaction transaction, Duration timeout) {
@@ -465,22 +502,22 @@ public final class Space extends Grid {
     return OperationId.newBuilder().setRequestId(ByteString.copyFrom(id)).build();
   }
 
-  static void checkInterrupt() {
-    if (Thread.currentThread().isInterrupted()) throw TupletException.interrupted();
-  }
-
   private WriteRequest.Builder writing(Record tuple) {
-    return WriteRequest.newBuilder().addItems(Write.of(tuple).encode());
+    return WriteRequest.newBuilder()
+        .addItems(Write.of(tuple).encode(record -> Origins.encodeAlone(this, record)));
   }
 
   private CompletableFuture<Reply> reading(Template<?> template, Duration wait) {
     Scopes.checkSpaceCall(this);
     var request = ReadRequest.newBuilder().setTemplate(template.encoded);
     if (template.order != null) request.setOrder(template.order);
-    return send(request, wait, sender.timeout);
+    var sent = send(request, wait, sender.timeout);
+    names().watch(template.named, sent, sent::completeExceptionally);
+    return sent;
   }
 
   private <T extends Record> Optional<T> found(Template<T> template, Reply reply) {
+    names().check(template.named);
     return decode(template, reply.getRead()).stream().findFirst();
   }
 

@@ -91,6 +91,7 @@ final class Steps {
 
   private static <C extends Claim<?>> List<?> call(
       List<C> claims, String name, Batch.Step<C, ?> body) throws Exception {
+    Scopes.checkOutsideDatabaseTransaction(name);
     var begin = Settlement.newBuilder().setBegin(name);
     // A step in doubt may have had its effect, so the job must not be dropped from now on.
     if (claims.get(0).ending().isEmpty())
@@ -107,7 +108,7 @@ final class Steps {
     try {
       var stored = new ArrayList<CompletableFuture<?>>();
       for (int at = 0; at < claims.size(); at++) {
-        var result = Values.encode(values.get(at));
+        var result = StepResults.encode(values.get(at));
         // The first attempt gets the same value as a retry.
         onEncoded.accept(claims.get(at), restored(values.get(at), result, type));
         var item = Settlement.newBuilder().setStep(stepOf(name, result));
@@ -124,11 +125,11 @@ final class Steps {
     checkAlone();
     checkType(type);
     var known = begin(name, null);
-    if (known != null) return decode(known.getResult(), type);
+    if (known != null) return noted(decode(known.getResult(), type));
     running.readLock().lock();
     failed.remove(name);
     try {
-      return claim.commitStep(run -> addStep(run, name, type, body.apply(run)));
+      return noted(claim.commitStep(run -> addStep(run, name, type, body.apply(run))));
     } catch (Throwable error) {
       begun.remove(name);
       // If it certainly had no effect, other steps can follow.
@@ -140,10 +141,20 @@ final class Steps {
     }
   }
 
+  /** A transactional step may have taken the record that it returns, and the job write it back. */
+  private <V> V noted(V result) {
+    if (result instanceof Record record && !(record instanceof Tuple)) {
+      var tuple = Values.encodeTuple(record);
+      UnknownKeys.noteRead(tuple, record.getClass());
+      claim.origins.add(tuple, Origins.Use.GONE);
+    }
+    return result;
+  }
+
   /** Returns the result as a retry will get it. */
   private <V> V addStep(Transaction run, String name, Class<V> type, Object returned) {
     try {
-      var result = Values.encode(returned);
+      var result = StepResults.encode(returned);
       var change = Change.newBuilder();
       change.getSaveStepBuilder().setClaim(claim.version).setStep(stepOf(name, result));
       run.prepend(change);
@@ -174,7 +185,7 @@ final class Steps {
   }
 
   private static <V> V decode(Value result, Class<V> type) {
-    return Values.convert(Values.decode(result), type);
+    return Values.convert(StepResults.decode(result), type);
   }
 
   /** Returns only if an earlier attempt has finished the wait. */

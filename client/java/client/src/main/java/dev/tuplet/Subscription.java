@@ -42,6 +42,7 @@ public final class Subscription implements AutoCloseable {
   volatile long heardNanos = System.nanoTime();
   private final CompletableFuture<Void> begun = new CompletableFuture<>();
   private final Sender sender;
+  private final Space space;
   private final Template<?> template;
   private final NotifyRequest.Builder request;
   private final Listener listener;
@@ -65,6 +66,7 @@ public final class Subscription implements AutoCloseable {
       Event.Kind... kinds) {
     this.template = template;
     this.listener = listener;
+    this.space = space;
     sender = space.sender;
     hasAll = start.hasAll() || start.getKindsCount() > 0;
     request = start.toBuilder().clearKinds().setSpace(space.name()).setTemplate(template.encoded);
@@ -202,6 +204,8 @@ public final class Subscription implements AutoCloseable {
   private void receive(NotifyResponse response, Map<Integer, List<dev.tuplet.v1.Event>> revisions) {
     failures = 0;
     heardNanos = System.nanoTime();
+    // The servers also send messages while no event matches, so new names never go unnoticed.
+    space.names().check(template.named);
     for (var event : response.getEventsList()) {
       int partition = event.getPlace().getPartition();
       revisions.computeIfAbsent(partition, none -> new ArrayList<>()).add(event);

@@ -40,8 +40,10 @@ final class Take<T extends Record> {
   }
 
   Optional<T> remove() throws InterruptedException {
+    if (!waitLeft().isZero()) Scopes.checkOutsideSupplier();
     var tuple = find();
     if (tuple.isEmpty()) return tuple;
+    Origins.noteTake(space, found.get(0).getTuple(), tuple.get());
     space.sender.receipts.add(session.acknowledge(sequence, found, false));
     return tuple;
   }
@@ -114,8 +116,20 @@ final class Take<T extends Record> {
     sequence = request.getOperationBuilder().setSession(session.begin()).getSession().getSequence();
     try {
       var call = Call.newBuilder().setTake(request);
-      var answer = Sender.await(space.sender.send(call, waitLeft(), timeout)).getTake();
-      found = answer.getFoundList();
+      // The errors of the names are not definite, because the take can have a tuple by then.
+      var sent = space.sender.send(call, waitLeft(), timeout);
+      space
+          .names()
+          .watch(
+              template.named,
+              sent,
+              error -> sent.completeExceptionally(error.as(error.reason(), false)));
+      found = Sender.await(sent).getTake().getFoundList();
+      try {
+        space.names().check(template.named);
+      } catch (TupletException error) {
+        throw error.as(error.reason(), false);
+      }
       if (found.isEmpty()) session.close(sequence);
       else if (!session.isValid()) throw new TupletException("DEADLINE", "the session has lapsed");
       return !found.isEmpty();

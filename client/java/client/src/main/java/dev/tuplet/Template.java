@@ -22,7 +22,12 @@ import java.util.stream.Stream;
  * @param <T> the type of the tuples
  */
 public final class Template<T extends Record> {
-  private final Class<?> type;
+  /** The record whose components name the fields, or Tuple. */
+  final Class<?> type;
+
+  /** The record that the decoder creates. It differs for the events of a named reader. */
+  final Class<?> named;
+
   private final Function<dev.tuplet.v1.Tuple, T> decoder;
   private final List<List<Object>> alternatives;
   final dev.tuplet.v1.Template encoded;
@@ -31,15 +36,17 @@ public final class Template<T extends Record> {
   final Order order;
 
   private Template(Class<T> type, List<List<Object>> alternatives) {
-    this(type, tuple -> Values.decodeTuple(tuple, type), alternatives, null);
+    this(type, type, tuple -> Values.decodeTuple(tuple, type), alternatives, null);
   }
 
   private Template(
       Class<?> type,
+      Class<?> named,
       Function<dev.tuplet.v1.Tuple, T> decoder,
       List<List<Object>> alternatives,
       Order order) {
     this.type = type;
+    this.named = named;
     this.decoder = decoder;
     this.alternatives = alternatives;
     this.order = order;
@@ -82,13 +89,15 @@ public final class Template<T extends Record> {
       throw new IllegalArgumentException("a Tuple has no names; pass the value to Template.of");
     int at = index(type, component);
     // A value of the wrong type would never match, nor would the double 0.1 match the float 0.1.
-    if (!(value instanceof Match)) value = fitted(at + 1, value);
+    if (value instanceof Match match)
+      FieldTypes.checkRanges(component, match.matcher, FieldTypes.at(type, at + 1));
+    else value = fitted(at + 1, value);
     var changed = new ArrayList<List<Object>>();
     for (var fields : alternatives) {
       changed.add(new ArrayList<>(fields));
       changed.get(changed.size() - 1).set(at + 1, value);
     }
-    return new Template<>(type, decoder, changed, order);
+    return new Template<>(type, named, decoder, changed, order);
   }
 
   /**
@@ -97,7 +106,7 @@ public final class Template<T extends Record> {
    */
   public Template<T> or(Template<T> other) {
     var both = Stream.concat(alternatives.stream(), other.alternatives.stream());
-    return new Template<>(type, decoder, both.toList(), order);
+    return new Template<>(type, named, decoder, both.toList(), order);
   }
 
   /**
@@ -108,15 +117,16 @@ public final class Template<T extends Record> {
    *     nested record or map, such as {@code address.city}
    */
   public Template<T> orderBy(String field) {
+    FieldTypes.checkSortable(field, FieldTypes.at(type, path(field)));
     var ascending = Order.newBuilder().setField(path(field));
-    return new Template<>(type, decoder, alternatives, ascending.build());
+    return new Template<>(type, named, decoder, alternatives, ascending.build());
   }
 
   /** After {@link #orderBy}: returns a copy that finds the highest value first. */
   public Template<T> descending() {
     if (order == null) throw new IllegalArgumentException("descending needs orderBy");
     return new Template<>(
-        type, decoder, alternatives, order.toBuilder().setDescending(true).build());
+        type, named, decoder, alternatives, order.toBuilder().setDescending(true).build());
   }
 
   @Override
@@ -148,8 +158,9 @@ public final class Template<T extends Record> {
     return decoder.apply(tuple);
   }
 
-  <U extends Record> Template<U> decodedBy(Function<dev.tuplet.v1.Tuple, U> decoder) {
-    return new Template<>(type, decoder, alternatives, order);
+  <U extends Record> Template<U> decodedBy(
+      Class<?> named, Function<dev.tuplet.v1.Tuple, U> decoder) {
+    return new Template<>(type, named, decoder, alternatives, order);
   }
 
   /** The message for a call that chooses among matches, but cannot sort them. */
@@ -160,9 +171,8 @@ public final class Template<T extends Record> {
 
   /** Converts a value to the type of the component at a position, if there is one. */
   Object fitted(int position, Object value) {
-    var accessors = Values.ACCESSORS.get(type);
-    if (type == Tuple.class || position < 1 || position > accessors.size()) return value;
-    var component = accessors.get(position - 1).getGenericReturnType();
+    var component = FieldTypes.at(type, position);
+    FieldTypes.checkDeclared(value, component);
     return Values.convert(Values.decode(Values.encode(value)), component);
   }
 

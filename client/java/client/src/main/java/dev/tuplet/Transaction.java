@@ -10,12 +10,14 @@ import dev.tuplet.v1.JobCancellation;
 import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.Reply;
 import dev.tuplet.v1.Update;
+import dev.tuplet.v1.Value;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.HashSet;
 import java.util.IdentityHashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -87,6 +89,9 @@ public final class Transaction extends Reads {
   /** How long its function has run. */
   long tookNanos;
 
+  /** The result of its last increment, if that has read its tuple. */
+  Number sum;
+
   /** Null after the function has ended. */
   private volatile Thread thread = Thread.currentThread();
 
@@ -97,6 +102,16 @@ public final class Transaction extends Reads {
   private final Set<Object> seen = Collections.newSetFromMap(new IdentityHashMap<>());
 
   private final Space space;
+  private final Origins origins;
+
+  /** Whether increments read their tuples, instead of adding a bound to their templates. */
+  private final boolean readsCounters;
+
+  /** The templates of the increments that have got such a bound. */
+  private final Set<Object> bounded = new HashSet<>();
+
+  /** The taken tuples that do not fit their records. */
+  private final List<Misfit> misfits = new ArrayList<>();
 
   /** For each change, the template or the tuple that is its condition, or null. */
   private final List<Object> conditions = new ArrayList<>();
@@ -105,8 +120,14 @@ public final class Transaction extends Reads {
   private final Set<Long> cancelled = new HashSet<>();
 
   /** {@code header} has no changes and no checks. */
-  Transaction(Space space, dev.tuplet.v1.Transaction.Builder header) {
+  Transaction(
+      Space space,
+      dev.tuplet.v1.Transaction.Builder header,
+      Origins origins,
+      boolean readsCounters) {
     this.space = space;
+    this.origins = origins;
+    this.readsCounters = readsCounters;
     encoded = header;
     unflushed = header.clone();
   }
@@ -140,19 +161,23 @@ public final class Transaction extends Reads {
 
   /** Like {@link #takeMany(Template)}, but waits like {@link #read} for {@code min} matches. */
   public <T extends Record> List<T> takeAtLeast(Template<T> template, int min) {
-    var tuples = takeMany(template, min, LIMIT_MAX);
+    var tuples = takeEach(template, min, LIMIT_MAX);
     for (var more = tuples; !more.isEmpty(); ) {
-      more = takeMany(template, 0, LIMIT_MAX);
+      more = takeEach(template, 0, LIMIT_MAX);
       tuples.addAll(more);
       if (tuples.size() > TAKEN_MAX)
         throw new TupletException(
             "REQUEST_TOO_LARGE", "more than 10,000 tuples match", "Pass a limit.", true);
     }
-    return tuples;
+    return Misfit.listing(tuples);
   }
 
   /** Takes up to {@code limit} matches. Waits like {@link #read} until it gets {@code min}. */
   public <T extends Record> List<T> takeMany(Template<T> template, int min, int limit) {
+    return Misfit.listing(takeEach(template, min, limit));
+  }
+
+  private <T extends Record> List<T> takeEach(Template<T> template, int min, int limit) {
     checkLimits(min, limit);
     var tuples = new ArrayList<T>();
     // An answer can end early, because of its size or a preferred alternative.
@@ -161,7 +186,7 @@ public final class Transaction extends Reads {
       var answer = find(template, request.setMin(min - tuples.size()).setWillWait(min > 0));
       if (answer.getFoundCount() > 0) add(Change.newBuilder().setTake(answer.getCheck()), null);
       else if (min > 0) throw waitFor(template, answer.getPlace());
-      tuples.addAll(decode(template, answer));
+      tuples.addAll(decodeEach(template, answer.getFoundList(), true));
     } while (tuples.size() < min);
     return tuples;
   }
@@ -186,12 +211,12 @@ public final class Transaction extends Reads {
    * {@code KEY_EXISTS}.
    */
   public Void write(Record tuple) {
-    return add(Change.newBuilder().setWrite(Write.of(tuple).encode()), tuple);
+    return add(Change.newBuilder().setWrite(space.checked(tuple).encode(origins::encode)), tuple);
   }
 
   /** Calls {@link #write} for each tuple. If one is invalid, adds none. */
   public Void writeMany(List<? extends Record> tuples) {
-    var items = tuples.stream().map(tuple -> Write.of(tuple).encode()).toList();
+    var items = space.checked(tuples).stream().map(write -> write.encode(origins::encode)).toList();
     for (int at = 0; at < items.size(); at++)
       add(Change.newBuilder().setWrite(items.get(at)), tuples.get(at));
     return null;
@@ -199,7 +224,10 @@ public final class Transaction extends Reads {
 
   /** See {@link Space#put}. */
   public Void put(Record tuple) {
-    return add(putting(tuple), null);
+    var write = space.checked(tuple);
+    var key = origins.unreadKey(write.tuple());
+    if (key != null) get(Values.tag(write.tuple().getClass()), key);
+    return add(Change.newBuilder().setPut(write.encodePut(origins::encode)), null);
   }
 
   /**
@@ -207,7 +235,31 @@ public final class Transaction extends Reads {
    * fails with {@code CONDITION_FAILED}.
    */
   public Void update(Template<?> template, Map<String, ?> values) {
-    return add(updating(template, values), template);
+    var update = Update.newBuilder().setTemplate(template.unsorted());
+    var fields = new LinkedHashMap<Integer, Value>();
+    for (var each : values.entrySet()) {
+      int at = position(template, each.getKey());
+      if (fields.put(at, Values.encode(template.fitted(at, each.getValue()))) != null)
+        throw new IllegalArgumentException(
+            "the update names the field " + each.getKey() + " twice");
+    }
+    names().check(template.named);
+    boolean isNested =
+        fields.values().stream().anyMatch(v -> v.hasRecordValue() || v.hasListValue());
+    if (Edits.validates(template.type) || isNested && UnknownKeys.wereRead(template.type))
+      for (var found : find(template, limitedTo(1)).getFoundList()) {
+        var old = found.getTuple();
+        for (var name : values.keySet()) {
+          int at = position(template, name);
+          var stored = Origins.field(old, template.path(name));
+          fields.put(
+              at,
+              UnknownKeys.restore(name, fields.get(at), stored, FieldTypes.at(template.type, at)));
+        }
+        Edits.check(template, old, fields);
+      }
+    fields.forEach((at, value) -> update.addFieldsBuilder().setFieldIndex(at).setValue(value));
+    return add(Change.newBuilder().setUpdate(update), template);
   }
 
   /** Like {@link #update(Template, Map)}, for one field. */
@@ -244,20 +296,21 @@ public final class Transaction extends Reads {
   }
 
   /**
-   * Adds to a number in a match. It reads nothing, so it causes no conflict. If no tuple matches at
-   * the commit, the transaction fails with {@code CONDITION_FAILED}.
+   * Adds to a number in a match. It reads nothing, so it causes no conflict, unless the constructor
+   * of the record has code that must check the result. If no tuple matches at the commit, the
+   * transaction fails with {@code CONDITION_FAILED}.
    *
    * <pre>{@code
    * tx.increment(books.where("left", Match.atLeast(1)), "left", -1);
    * }</pre>
    */
   public Void increment(Template<?> template, String field, Number delta) {
-    return add(incrementing(template, field, delta, false), template);
+    return increment(template, field, delta, false);
   }
 
   /** Like {@link #increment}, but without a match, waits for its turn like {@link #read}. */
   public Void incrementOrWait(Template<?> template, String field, Number delta) {
-    return add(incrementing(template, field, delta, true), template);
+    return increment(template, field, delta, true);
   }
 
   /**
@@ -272,31 +325,42 @@ public final class Transaction extends Reads {
     return null;
   }
 
-  static Change.Builder putting(Record tuple) {
-    return Change.newBuilder().setPut(Write.of(tuple).encodePut());
-  }
-
   static Change.Builder deleting(Object tag, Object key) {
-    var delete = Delete.newBuilder().setTag(Values.encodeTag(tag)).setKey(Values.encode(key));
+    var delete =
+        Delete.newBuilder()
+            .setTag(Values.encodeTag(tag))
+            .setKey(Values.encode(FieldTypes.checkedKey(key)));
     return Change.newBuilder().setDelete(delete);
   }
 
-  static Change.Builder incrementing(
-      Template<?> template, String field, Number delta, boolean willWait) {
+  private Void increment(Template<?> template, String field, Number delta, boolean willWait) {
+    int at = position(template, field);
+    FieldTypes.checkNumber(field, FieldTypes.at(template.type, at));
     var increment = Increment.newBuilder().setTemplate(template.unsorted()).setWillWait(willWait);
-    increment.setFieldIndex(position(template, field)).setDelta(Values.encode(delta));
-    return Change.newBuilder().setIncrement(increment);
+    increment.setFieldIndex(at).setDelta(Values.encode(delta));
+    names().check(template.named);
+    var safe = Edits.validates(template.type) ? null : Edits.bounded(template, at, delta);
+    if (safe != null && !safe.equals(template.encoded)) {
+      // A waiter would wait for the added bound too.
+      if (readsCounters || willWait) safe = null;
+      else bounded.add(template);
+    }
+    if (safe != null) increment.setTemplate(safe);
+    else {
+      var answer = find(template, limitedTo(1).setWillWait(willWait));
+      if (willWait && answer.getFoundCount() == 0) throw waitFor(template, answer.getPlace());
+      for (var found : answer.getFoundList()) {
+        sum = Edits.sum(Origins.field(found.getTuple(), template.path(field)), delta);
+        if (sum != null) Edits.check(template, found.getTuple(), Map.of(at, Values.encode(sum)));
+      }
+    }
+    return add(Change.newBuilder().setIncrement(increment), template);
   }
 
-  static Change.Builder updating(Template<?> template, Map<String, ?> values) {
-    var update = Update.newBuilder().setTemplate(template.unsorted());
-    values.forEach(
-        (field, value) -> {
-          int at = position(template, field);
-          var encoded = Values.encode(template.fitted(at, value));
-          update.addFieldsBuilder().setFieldIndex(at).setValue(encoded);
-        });
-    return Change.newBuilder().setUpdate(update);
+  /** Whether only a run that reads its counters can tell why this commit has failed. */
+  boolean mayHaveOverflowed(TupletException error) {
+    return TupletException.has(error, "CONDITION_FAILED")
+        && bounded.contains(error.condition().orElse(null));
   }
 
   private static int position(Template<?> template, String field) {
@@ -310,6 +374,8 @@ public final class Transaction extends Reads {
     try {
       V result = body.apply(this);
       if (refused != null) throw refused.here();
+      // The commit would remove a tuple that the program has never got.
+      for (var misfit : misfits) if (!misfit.wasUsed().get()) throw misfit.error();
       return result;
     } finally {
       Scopes.TRANSACTIONS.get().remove(space);
@@ -343,9 +409,16 @@ public final class Transaction extends Reads {
   }
 
   @Override
-  <T extends Record> T noted(T tuple) {
-    seen.add(tuple);
-    return tuple;
+  <T extends Record> T noted(T record, dev.tuplet.v1.Tuple tuple, boolean isTaken) {
+    seen.add(record);
+    origins.add(tuple, isTaken ? Origins.Use.TAKEN : Origins.Use.READ);
+    if (isTaken && record instanceof Misfit misfit) misfits.add(misfit);
+    return record;
+  }
+
+  @Override
+  Names names() {
+    return space.names();
   }
 
   /** After the function: puts the end or the step of a claim before the other changes. */
@@ -364,7 +437,6 @@ public final class Transaction extends Reads {
   @Override
   Reply call(Message.Builder request) {
     checkOpen();
-    Space.checkInterrupt();
     if (unflushed.getChangesCount() + unflushed.getChecksCount() > REPEATED_MAX) flush();
     var reply = send(request);
     var check = checkOf(reply);

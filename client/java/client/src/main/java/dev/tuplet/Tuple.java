@@ -12,6 +12,7 @@ import java.util.List;
 public record Tuple(List<Object> fields) {
   /** Copies the values, and converts them to the types in which they are stored. */
   public Tuple {
+    FieldTypes.checkDeclared(fields, Object.class);
     fields = Values.decode(Values.encodeAll(fields));
   }
 

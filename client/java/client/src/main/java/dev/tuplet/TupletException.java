@@ -87,7 +87,8 @@ public final class TupletException extends RuntimeException {
 
   /**
    * In a transaction, returns the template or the tuple whose condition failed, as you passed it:
-   * for {@code CONDITION_FAILED}, {@code KEY_EXISTS} and {@code TUPLE_MISSING}.
+   * for {@code CONDITION_FAILED}, {@code KEY_EXISTS} and {@code TUPLE_MISSING}. For a tuple that
+   * does not fit its record, returns it as a {@link Tuple}.
    */
   public Optional<Object> condition() {
     return Optional.ofNullable(condition);
@@ -187,6 +188,10 @@ public final class TupletException extends RuntimeException {
 
   static TupletException invalid(String text, String fix) {
     return new TupletException("REQUEST_INVALID", text, fix, true);
+  }
+
+  static TupletException mismatch(String text, String fix) {
+    return new TupletException("FIELD_MISMATCH", text, fix, true);
   }
 
   static TupletException closed(boolean definite) {

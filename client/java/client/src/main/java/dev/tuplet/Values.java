@@ -98,10 +98,13 @@ final class Values {
     return Match.KINDS.getOrDefault(boxed, Kind.KIND_UNSPECIFIED);
   }
 
-  private static Map<String, Object> components(Record record) {
+  static Map<String, Object> components(Record record) {
     var components = new LinkedHashMap<String, Object>();
-    for (var accessor : ACCESSORS.get(record.getClass()))
-      components.put(accessor.getName(), reflect(() -> accessor.invoke(record)));
+    for (var accessor : ACCESSORS.get(record.getClass())) {
+      var value = reflect(() -> accessor.invoke(record));
+      FieldTypes.checkDeclared(value, accessor.getGenericReturnType());
+      components.put(accessor.getName(), value);
+    }
     return components;
   }
 
@@ -148,6 +151,8 @@ final class Values {
       return encoded.addAllFields(encodeAll(tuple.fields())).build();
     encoded.addFields(encode(tag(record.getClass())));
     for (var value : components(record).values()) encoded.addFields(encode(value));
+    if (UnknownKeys.of(record).get(UnknownKeys.NEWER) instanceof List<?> newer)
+      encoded.addAllFields(encodeAll(newer));
     return encoded.build();
   }
 
@@ -162,7 +167,11 @@ final class Values {
       if (values.size() < accessors.size() || !tag(type).equals(fields.get(0)))
         throw new IllegalArgumentException(
             "expected the tag " + tag(type) + " and " + accessors.size() + " more fields");
-      return create(type, values);
+      var record = create(type, values);
+      UnknownKeys.noteRead(tuple, type);
+      if (values.size() == accessors.size()) return record;
+      var newer = values.subList(accessors.size(), values.size());
+      return UnknownKeys.attach(record, Map.of(UnknownKeys.NEWER, newer));
     } catch (RuntimeException error) {
       throw new IllegalArgumentException(
           fields + " does not fit " + type.getName() + ": " + error.getMessage(), error);
@@ -189,6 +198,11 @@ final class Values {
       encoded.setTimestampValue(
           Timestamp.newBuilder().setSeconds(at.getEpochSecond()).setNanos(at.getNano()));
     else if (value instanceof Enum<?> constant) encoded.setStringValue(constant.name());
+    else if (value instanceof LocalDate date && (date.getYear() < 0 || date.getYear() > 9_999))
+      throw new IllegalArgumentException(
+          "cannot store "
+              + date
+              + ", because its text would sort wrongly; use a year from 0 to 9999");
     else if (PARSERS.containsKey(value.getClass())) encoded.setStringValue(value.toString());
     else if (value instanceof Optional<?> optional) return encode(optional.orElse(null));
     else if (value instanceof Tuple tuple) return encode(tuple.fields());
@@ -196,8 +210,12 @@ final class Values {
       encoded.setListValue(ListValue.newBuilder().addAllValues(encodeAll(list)));
     else if (value instanceof Map<?, ?> map)
       encoded.setRecordValue(RecordValue.newBuilder().putAllEntries(entries(map, Values::encode)));
-    else if (value instanceof Record record) return encode(components(record));
-    else
+    else if (value instanceof Record record) {
+      var entries = new LinkedHashMap<Object, Object>(UnknownKeys.of(record));
+      entries.remove(UnknownKeys.NEWER);
+      entries.putAll(components(record));
+      return encode(entries);
+    } else
       throw new IllegalArgumentException(
           "cannot store a " + value.getClass().getName() + "; use " + TYPES);
     return encoded.build();
@@ -298,7 +316,9 @@ final class Values {
         if (((Enum<?>) constant).name().equals(value)) return constant;
     if (value instanceof List<?> list && raw == Tuple.class) return Tuple.of(list.toArray());
     if (value instanceof Map<?, ?> map && raw.isRecord())
-      return create(raw, ACCESSORS.get(raw).stream().map(each -> map.get(each.getName())).toList());
+      return UnknownKeys.attach(
+          create(raw, ACCESSORS.get(raw).stream().map(each -> map.get(each.getName())).toList()),
+          map);
     throw new IllegalArgumentException(
         "expected "
             + type.getTypeName()

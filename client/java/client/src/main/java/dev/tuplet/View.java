@@ -16,13 +16,15 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentSkipListMap;
 import java.util.function.BiConsumer;
 import java.util.function.Function;
+import java.util.stream.Stream;
 
 /**
  * A local copy of all tuples that {@link Space#read} can find with a template. Reading it needs no
  * network call. A change arrives a few milliseconds after it was made.
  *
  * <p>If the view cannot continue, for example because its space was dropped, its methods throw
- * {@link TupletException}. A tuple that does not fit its record is logged and left out.
+ * {@link TupletException}. A tuple that does not fit its record has no key. It counts, and throws
+ * {@code FIELD_MISMATCH} in {@link #values}, and in each search that finds no other tuple.
  *
  * @param <K> the type of the keys
  * @param <T> the type of the tuples
@@ -48,6 +50,9 @@ public final class View<K, T extends Record> implements AutoCloseable {
   /** The tuples of each key, by id. */
   private final Map<K, NavigableMap<Long, T>> byKey = new ConcurrentHashMap<>();
 
+  /** By id, the tuples that do not fit their record. */
+  private final Map<Long, T> misfits = new ConcurrentHashMap<>();
+
   /** Removals wait for the end of their revision, so that a replaced key is never absent. */
   private final Set<Long> leaving = new HashSet<>();
 
@@ -69,26 +74,25 @@ public final class View<K, T extends Record> implements AutoCloseable {
 
   /** Returns the oldest tuple with this key. */
   public Optional<T> get(K key) {
-    check();
-    return Optional.ofNullable(byKey.get(key)).map(tuples -> tuples.firstEntry().getValue());
+    return Optional.ofNullable(find(key).firstEntry()).map(Map.Entry::getValue);
   }
 
   /** Returns all tuples with this key, the oldest first. */
   public List<T> getAll(K key) {
-    check();
-    return List.copyOf(byKey.getOrDefault(key, Collections.emptyNavigableMap()).values());
+    return List.copyOf(find(key).values());
   }
 
   /** Returns all tuples, in no particular order. */
   public List<T> values() {
     check();
-    return byId.values().stream().map(Entry::tuple).toList();
+    var fitting = byId.values().stream().map(Entry::tuple);
+    return Misfit.listing(Stream.concat(fitting, misfits.values().stream()).toList());
   }
 
   /** Returns the number of tuples. */
   public int size() {
     check();
-    return byId.size();
+    return byId.size() + misfits.size();
   }
 
   /**
@@ -105,13 +109,25 @@ public final class View<K, T extends Record> implements AutoCloseable {
     subscription.close();
   }
 
+  private NavigableMap<Long, T> find(K key) {
+    check();
+    var tuples = byKey.get(key);
+    if (tuples != null) return tuples;
+    // Any of them can have this key.
+    misfits.values().forEach(Misfit::use);
+    return Collections.emptyNavigableMap();
+  }
+
   private void check() {
     if (subscription.ended.isDone()) Sender.join(subscription.ended);
   }
 
   private void see(Event.Kind kind, dev.tuplet.v1.Event event, String position) {
-    if (kind == Event.Kind.RESTARTED) stale.addAll(byId.keySet());
-    else if (kind == Event.Kind.SYNCED) {
+    if (kind == Event.Kind.RESTARTED) {
+      stale.addAll(byId.keySet());
+      stale.addAll(misfits.keySet());
+    } else if (kind == Event.Kind.SYNCED) {
+      misfits.keySet().removeAll(stale);
       for (long id : stale) change(id, null, byId.get(id));
       stale.clear();
       commit();
@@ -123,19 +139,22 @@ public final class View<K, T extends Record> implements AutoCloseable {
       boolean isThere = !REMOVALS.contains(kind) && template.matches(stored.getTuple());
       var old = leaving.contains(id) ? null : byId.get(id);
       if (!isThere || old == null || !old.content.equals(stored.getTuple()))
-        change(id, isThere ? entryOf(stored.getTuple()) : null, old);
+        change(id, isThere ? entryOf(id, stored.getTuple()) : null, old);
+      if (!isThere || byId.containsKey(id) && !leaving.contains(id)) misfits.remove(id);
       if (event.getLast()) commit();
     }
   }
 
   /** Null if the tuple is unusable. Its old content must not stay then. */
-  private Entry<K, T> entryOf(dev.tuplet.v1.Tuple content) {
+  private Entry<K, T> entryOf(long id, dev.tuplet.v1.Tuple content) {
+    var tuple = Misfit.decode(template, content);
+    if (tuple instanceof Misfit) misfits.put(id, tuple);
     try {
-      var tuple = template.decode(content);
+      Misfit.use(tuple);
       return new Entry<>(
           Objects.requireNonNull(keyOf.apply(tuple), "the key of a tuple is null"), tuple, content);
     } catch (Exception | AssertionError error) {
-      Sender.LOG.log(Level.ERROR, "left a tuple out of the view of " + template, error);
+      Sender.LOG.log(Level.ERROR, "a tuple has no key in the view of " + template, error);
       return null;
     }
   }

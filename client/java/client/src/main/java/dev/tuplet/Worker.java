@@ -37,6 +37,7 @@ public final class Worker implements AutoCloseable {
   final WorkStream stream;
 
   private final Sender sender;
+  private final Space space;
   private final Template<?> template;
   private final Function<List<StoredTuple>, List<? extends Batch<?>>> toBatches;
   private final ThreadPoolExecutor threads;
@@ -48,6 +49,10 @@ public final class Worker implements AutoCloseable {
   private final CompletableFuture<Void> done = new CompletableFuture<>();
   private final Runnable onClientClose;
   private volatile boolean isClosing;
+
+  /** Set if the record contradicts the names of its tag. The jobs are not at fault. */
+  private volatile TupletException mismatch;
+
   private long busyNanos = System.nanoTime();
 
   <T extends Record> Worker(
@@ -58,6 +63,7 @@ public final class Worker implements AutoCloseable {
       Handler<T> onDead) {
     this.options = options;
     this.template = template;
+    this.space = space;
     sender = space.sender;
     var start = options.start.toBuilder().setSpace(space.name()).setTemplate(template.unsorted());
     var claim = start.getClaimOptionsBuilder().setCanEnd(onDead != null).build();
@@ -74,6 +80,7 @@ public final class Worker implements AutoCloseable {
     sender.onClose.add(onClientClose);
     sender.thread.execute(stream::open);
     sender.later(CHECK_MS, this::check);
+    space.names().watch(template.named, streamEnded, this::refuse);
   }
 
   /** Returns false after {@link #close}, or if the worker cannot continue. */
@@ -113,6 +120,23 @@ public final class Worker implements AutoCloseable {
     return !stacks.isEmpty() && stacks.stream().allMatch(s -> s.contains("java.lang.Shutdown."));
   }
 
+  /** Whether a handler can begin. Its thread calls this. */
+  boolean mayBegin() {
+    try {
+      space.names().check(template.named);
+      return isRunning();
+    } catch (TupletException error) {
+      if (TupletException.has(error, "FIELD_MISMATCH")) refuse(error);
+      return false;
+    }
+  }
+
+  private void refuse(TupletException error) {
+    mismatch = error;
+    isClosing = true;
+    sender.thread.execute(() -> stream.send(WorkRequest.newBuilder()));
+  }
+
   void failed(Throwable error, Claim<?> claim) {
     sender.callbacks.execute(() -> options.onFailure.accept(error, claim));
   }
@@ -134,6 +158,7 @@ public final class Worker implements AutoCloseable {
 
   /** The stream is over for good. The error can be null. */
   void end(TupletException error) {
+    if (error == null) error = mismatch;
     isClosing = true;
     stream.close();
     sender.onClose.remove(onClientClose);

@@ -5,6 +5,7 @@ import dev.tuplet.v1.Put;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Objects;
+import java.util.function.Function;
 
 /**
  * A tuple with a lease or a delay: {@code Write.of(order).delay(Duration.ofMinutes(5))}. Use it in
@@ -46,16 +47,16 @@ public record Write(Record tuple, Duration lease, Duration delay, Duration maxDe
     return new Write(tuple, lease, delay, maxDelay);
   }
 
-  NewTuple encode() {
+  NewTuple encode(Function<Record, dev.tuplet.v1.Tuple> encoder) {
     if (maxDelay != null) throw new IllegalArgumentException("only put can use maxDelay");
-    var item = NewTuple.newBuilder().setTuple(Values.encodeTuple(tuple));
+    var item = NewTuple.newBuilder().setTuple(encoder.apply(tuple));
     if (lease != null && !lease.equals(FOREVER)) item.setLease(Values.duration(lease));
     if (delay != null && !delay.isZero()) item.setDelay(Values.duration(delay));
     return item.build();
   }
 
-  Put encodePut() {
-    var put = Put.newBuilder().setTuple(Values.encodeTuple(tuple));
+  Put encodePut(Function<Record, dev.tuplet.v1.Tuple> encoder) {
+    var put = Put.newBuilder().setTuple(encoder.apply(tuple));
     if (FOREVER.equals(lease)) put.setRemoveLease(true);
     else if (lease != null) put.setLease(Values.duration(lease));
     if (delay != null) put.setDelay(Values.duration(delay));

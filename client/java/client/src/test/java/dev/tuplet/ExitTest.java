@@ -59,6 +59,7 @@ class ExitTest extends ServerTestBase {
         var slow =
             Template.of("last")
                 .decodedBy(
+                    Tuple.class,
                     tuple -> {
                       space.sender.thread.execute(() -> LockSupport.parkNanos(200_000_000));
                       return Tuple.of("last");

@@ -3,7 +3,9 @@ package dev.tuplet;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletableFuture.AsynchronousCompletionTask;
@@ -47,6 +49,7 @@ class InterruptTest extends ServerTestBase {
     var template =
         Template.of("unconfirmed")
             .decodedBy(
+                Tuple.class,
                 tuple -> {
                   proxy.losesAnswers = true;
                   taker.complete(Thread.currentThread());
@@ -63,6 +66,30 @@ class InterruptTest extends ServerTestBase {
       proxy.cut();
       proxy.mend();
     }
+  }
+
+  @Test
+  void anInterruptedThreadCanCleanUp() {
+    var permits = Template.of("permits", Long.class);
+    Thread.currentThread().interrupt();
+    var own = client.admin().createSpace("interrupted");
+    own.writeMany(List.of(Tuple.of("permits", 0), Tuple.of("lock"), Tuple.of("marker")));
+    own.increment(permits, "1", 1);
+    own.transact(tx -> tx.increment(permits, "1", tx.count(permits)));
+    assertEquals(Optional.of(Tuple.of("lock")), own.takeIfExists(Template.of("lock")));
+    assertEquals(1, own.delete(Template.of("marker")));
+    assertEquals(2L, own.sum(permits, "1"));
+    assertTrue(Thread.interrupted());
+  }
+
+  @Test
+  void aTakeDoesNotWaitInAFutureThatCouldDropItsTuple() {
+    var template = Template.of("dropped");
+    space.write(Tuple.of("dropped"));
+    var future = CompletableFuture.supplyAsync(() -> Sender.unchecked(() -> space.take(template)));
+    throwing(IllegalStateException.class, "supplyAsync", () -> Sender.join(future));
+    assertTrue(
+        CompletableFuture.supplyAsync(() -> space.takeIfExists(template)).join().isPresent());
   }
 
   @Test

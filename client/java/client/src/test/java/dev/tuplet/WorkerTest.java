@@ -13,6 +13,7 @@ import java.time.Instant;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
@@ -83,6 +84,44 @@ class WorkerTest extends ServerTestBase {
         throwing(Failure.class, "Line.class", () -> claim.transact("a", Object.class, tx -> line));
         throwing(Failure.class, "Tuple.class", () -> claim.step("b", Object.class, key -> pair));
       }
+  }
+
+  @Test
+  void aStepReturnsWhatTypeScriptHasStored() throws Exception {
+    space.write(Tuple.of("wrapped"));
+    var line =
+        Map.of("tuplet/tuple", List.of("line", "tea", 2), "tuplet/names", List.of("item", "count"));
+    try (var claim = space.claim(Template.of("wrapped"))) {
+      claim.step("at", Object.class, key -> Map.of("tuplet/date", Instant.EPOCH));
+      claim.step("line", Object.class, key -> line);
+    }
+    try (var claim = space.claim(Template.of("wrapped"))) {
+      assertEquals(Instant.EPOCH, claim.step("at", Instant.class, key -> null));
+      assertEquals(new Line("tea", 2), claim.step("line", Line.class, key -> null));
+    }
+  }
+
+  @Test
+  void aCancelledJobCountsUntilItsHandlerEnds() throws Exception {
+    space.define(Definition.of("print").key("1").concurrencyPerKey(1));
+    var jobs = Template.of("print", "hall", Long.class);
+    var running = new CompletableFuture<Claim<Tuple>>();
+    var mayEnd = new CompletableFuture<List<Tuple>>();
+    Handler<Tuple> handler =
+        claim -> {
+          running.complete(claim);
+          return mayEnd.join();
+        };
+    space.writeMany(List.of(Tuple.of("print", "hall", 0), Tuple.of("print", "hall", 1)));
+    try (var worker = space.worker(jobs, WorkerOptions.defaults().concurrency(2), handler)) {
+      space.cancel(running.get().id());
+      running.get().loss.get();
+      var next = space.take(jobs, Duration.ofMillis(300));
+      long ready = space.count(jobs, State.READY);
+      mayEnd.complete(List.of());
+      assertEquals(List.of(Optional.empty(), 1L), List.of(next, ready));
+      until(() -> space.count(jobs) == 0);
+    }
   }
 
   @Test

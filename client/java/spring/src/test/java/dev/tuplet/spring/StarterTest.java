@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.tuplet.Claim;
+import dev.tuplet.Event;
 import dev.tuplet.Failure;
 import dev.tuplet.Space;
 import dev.tuplet.Template;
@@ -17,12 +18,17 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.LinkedBlockingQueue;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.boot.health.contributor.Status;
 import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.support.AbstractPlatformTransactionManager;
+import org.springframework.transaction.support.DefaultTransactionStatus;
 
 /** The starter, in real applications of Spring Boot. */
 class StarterTest {
@@ -51,6 +57,50 @@ class StarterTest {
     @TupletWorker
     CompletableFuture<Awake> nap(Nap nap) {
       return new CompletableFuture<>();
+    }
+  }
+
+  record Bill(boolean hasStep) {}
+
+  record Billed() {}
+
+  static class Billing {
+    @TupletWorker
+    @Transactional
+    public Billed bill(Claim<Bill> claim) throws Exception {
+      if (claim.tuple().hasStep()) claim.step("invoice", key -> {});
+      return new Billed();
+    }
+  }
+
+  @SuppressWarnings("serial")
+  static class Database extends AbstractPlatformTransactionManager {
+    @Override
+    protected Object doGetTransaction() {
+      return this;
+    }
+
+    @Override
+    protected void doBegin(Object transaction, TransactionDefinition definition) {}
+
+    @Override
+    protected void doCommit(DefaultTransactionStatus status) {}
+
+    @Override
+    protected void doRollback(DefaultTransactionStatus status) {}
+  }
+
+  @Test
+  void aTransactionalWorkerCannotRunSteps() throws Exception {
+    try (var context = start("default", Billing.class, Database.class)) {
+      var space = context.getBean(Space.class);
+      var bills = Template.of(Bill.class);
+      var ends = new LinkedBlockingQueue<Event<Bill>>();
+      space.notify(bills, ends::add, Event.Kind.DEAD, Event.Kind.COMPLETED);
+      space.write(new Bill(false));
+      assertEquals(Event.Kind.COMPLETED, ends.take().kind());
+      space.write(new Bill(true));
+      assertTrue(ends.take().reason().contains("move @Transactional"));
     }
   }
 
