@@ -13,7 +13,7 @@
             [clojure.string :as string])
   (:import (clojure.lang Counted IDeref ILookup)
            (dev.tuplet Batch$Handler Claim Claim$Step Definition Event Event$Kind Failure Handler Match Reads Space State
-                       Subscription$From Template Transaction Tuple TupletClient TupletClient$Builder View Worker WorkerOptions Write)
+                       StepChanges Subscription$From Template Transaction Tuple TupletClient TupletClient$Builder UpdateOptions View Worker WorkerOptions Write)
            (java.lang AutoCloseable Record)
            (java.nio.file Path)
            (java.time Duration Instant ZoneId)
@@ -26,6 +26,7 @@
 
 (defn- stored [value]
   (cond
+    (= ::slept value) nil
     (keyword? value) (subs (str value) 1)
     (map? value) (into {} (map (fn [[k v]] [(stored k) (stored v)])) value)
     (sequential? value) (mapv stored value)
@@ -282,10 +283,19 @@
   ([space tag key] (on-either space delete ^Object (stored tag) ^Object (stored key))))
 
 (defn update!
-  "Sets fields of a match by their positions, such as {2 :sold}, and returns whether there was one. In a transaction,
-  returns nil, and without a match the commit fails with CONDITION_FAILED."
-  [space template values]
-  (on-either space update (->template template) (into {} (map (fn [[k v]] [(str k) (stored v)])) values)))
+  "Sets fields of the one match by their positions, such as {2 :sold}, and returns whether there was one. In a transaction,
+  returns nil, and without a match the commit fails with CONDITION_FAILED. A record with a lease needs the option :lease,
+  which is a time, :forever or :keep. A job with steps needs :keep-steps."
+  ([space template values] (update! space template values nil))
+  ([space template values options]
+   (let [{:keys [lease keep-steps]} (checked options :lease :keep-steps)
+         ^UpdateOptions options (case lease
+                                  nil (UpdateOptions/defaults)
+                                  :keep (.keepLease (UpdateOptions/defaults))
+                                  (.lease (UpdateOptions/defaults) (duration (if (= :forever lease) Write/FOREVER lease))))
+         ^UpdateOptions options (cond-> options keep-steps (.keepSteps))
+         ^Map values (into {} (map (fn [[k v]] [(str k) (stored v)])) values)]
+     (on-either space update (->template template) values options))))
 
 (defn increment!
   "Adds to a field of a match, and returns the sum, or nil without a match. In a transaction, returns nil, and
@@ -328,6 +338,9 @@
 (defn- ->results
   "Lazy results belong to the handler, so their exceptions are retried. Other values than tuples are not."
   ^List [results]
+  (when (= ::slept results)
+    (throw (.noRetry (Failure. (str "the handler has returned the result of sleep!, which would complete the job; to run the job "
+                                    "again later, use snooze!; to complete it after the sleep, return nil")))))
   (dorun (tree-seq coll? seq results))
   (try (->tuples results)
        (catch IllegalArgumentException error
@@ -354,6 +367,13 @@
             (try (if (instance? Throwable outcome) (throw outcome) (.complete batch claim (->results outcome)))
                  (catch Exception error (.fail batch claim error)))))))))
 
+(defn- step-changes ^StepChanges [changes]
+  (let [{:keys [renamed added removed]} (checked changes :renamed :added :removed)
+        names #(into-array String (map stored %))]
+    (-> ^StepChanges (reduce-kv #(.renamed ^StepChanges %1 (stored %2) (stored %3)) (StepChanges/none) renamed)
+        (.added (names added))
+        (.removed (names removed)))))
+
 (defn- with-option [^WorkerOptions options k v]
   (case k
     :concurrency (.concurrency options v)
@@ -365,6 +385,7 @@
     :batch-wait (.batchWait options (duration v))
     :offline-timeout (.offlineTimeout options (duration v))
     :on-failure (.onFailure options (reify BiConsumer (accept [_ error claim] (v error claim))))
+    :step-changes (.stepChanges options (step-changes v))
     :on-dead options
     (throw (IllegalArgumentException. (str "unknown option " k "; see (doc worker)")))))
 
@@ -372,7 +393,8 @@
   "Starts a worker, which calls f with each match. f must return tuples or nil: any other value makes the
   job dead. The tuples are written when the match is removed. If f throws or the process dies, the job is retried.
   Options: :concurrency, :claim-timeout, :max-errors, :max-crashes, :deadline, :batch, :batch-wait,
-  :offline-timeout and :on-failure, as in WorkerOptions, and :on-dead, a function like f. With :batch, f gets
+  :offline-timeout and :on-failure, as in WorkerOptions, :on-dead, a function like f, and :step-changes, such as
+  {:renamed {:charge :charge-card} :added [:check] :removed [:fax]}. With :batch, f gets
   a vector of matches, and returns nil, or for each its tuples or an exception."
   (^Worker [space template f] (worker space template f nil))
   (^Worker [^Space space template f {:keys [batch on-dead] :as options}]
@@ -406,7 +428,12 @@
   [name time]
   (if (inst? time)
     (.sleepUntil (claim) (stored name) (stored time))
-    (.sleep (claim) (stored name) (duration time))))
+    (.sleep (claim) (stored name) (duration time)))
+  ::slept)
+
+(defn snooze! "Ends this run of the handler, and runs it again after a time. The job keeps its steps, and counts no failure."
+  [time]
+  (.snooze (claim) (duration time)))
 
 (defn wait-for!
   "Like `sleep!`, but takes a match. Returns it, or nil after the :timeout, which can be an inst."

@@ -83,7 +83,7 @@
               "weights { key: \"acme\" weight: 3 } priority_field: \"3\" concurrency { total: 5 per_key: 1 } "
               "rate { total { count: 9 period { seconds: 1 } } per_key { count: 2 period { seconds: 1 } } } "
               "version: 2 ")
-         (.replaceAll (str (first (.definitions space))) "\\s+" " "))))
+         (.replaceAll (str (first (filter #(.getFair %) (.definitions space)))) "\\s+" " "))))
 
 (deftest workers
   (let [charges (atom 0)
@@ -127,6 +127,23 @@
                                             [[:reported (t/wait-for! :item [:seen 2 any?])
                                               (t/wait-for! :never [:never] {:timeout 1})]]))]
     (is (= [:reported ["seen" 2 2] nil] (t/take! space [:reported t/more])))))
+
+(deftest a-handler-snoozes-and-cannot-end-with-a-sleep
+  (let [runs (atom 0)
+        dead (promise)]
+    (t/write! space [:poll])
+    (with-open [_ (t/worker space [:poll]
+                            (fn [_]
+                              (t/step! (if (= 1 (swap! runs inc)) :old :new) (fn [_] nil))
+                              (when (< @runs 3) (t/snooze! 1))
+                              (t/sleep! :nap 1))
+                            {:step-changes {:renamed {:old :new}} :on-failure (fn [error _] (deliver dead error))})]
+      (is (re-find #"use snooze!" (ex-message @dead)))
+      (is (= 4 @runs))))
+  (t/define! space :hold {:key 1 :unique true})
+  (t/put! space [:hold 1 :held] {:lease 3600000})
+  (is (thrown-with-msg? Exception #"UPDATE_AMBIGUOUS" (t/update! space [:hold 1 any?] {2 :sold})))
+  (is (every? true? (for [lease [:keep 3600000 :forever nil]] (t/update! space [:hold 1 any?] {2 :sold} {:lease lease})))))
 
 (deftest claims-and-schedules
   (t/schedule! space "tick" 1000 [:tick])

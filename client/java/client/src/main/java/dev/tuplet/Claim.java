@@ -15,7 +15,6 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.Arrays;
 import java.util.Collections;
-import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -106,7 +105,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
   final ClaimOptions options;
   final StoredTuple stored;
   final ClaimToken version;
-  final Steps steps = new Steps(this);
+  final Steps steps;
   final Origins origins;
   private final Space space;
   private final Template<T> template;
@@ -131,6 +130,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
     this.template = template;
     this.stored = stored;
     this.worker = worker;
+    steps = new Steps(this);
+    if (worker != null) steps.stored.apply(worker.options.stepChanges);
     origins = new Origins(space).add(stored.getTuple(), Origins.Use.TAKEN);
     version = versionOf(stored);
     place = stored.getJob().getPlace();
@@ -184,18 +185,17 @@ public final class Claim<T extends Record> implements AutoCloseable {
     return Optional.of(new Ending(cause, ending.getReason()));
   }
 
-  /** Returns the steps of earlier attempts by name. In {@code onDead}, undo these steps. */
+  /**
+   * Returns the steps of earlier attempts by name. In {@code onDead}, undo these steps. A handler
+   * can skip a step that it has looked up here.
+   */
   public Map<String, BegunStep> steps() {
-    var all = new LinkedHashMap<String, BegunStep>();
-    for (var step : stored.getJob().getStepsList()) {
-      var taken = step.getTuplesList().stream().map(each -> Values.decodeTuple(each, Tuple.class));
-      var result =
-          step.getTuplesCount() > 0 ? taken.toList() : StepResults.decode(step.getResult());
-      all.put(step.getName(), new BegunStep(true, result, steps.keyOf(step.getName())));
-    }
-    for (var name : stored.getJob().getBegunStepsList())
-      all.put(name, new BegunStep(false, null, steps.keyOf(name)));
-    return all;
+    return steps.stored.list(steps::keyOf);
+  }
+
+  /** Like {@link WorkerOptions#stepChanges}, for this claim. Call it before the first step. */
+  public void stepChanges(StepChanges changes) {
+    steps.stored.apply(Objects.requireNonNull(changes));
   }
 
   /** Returns why earlier claims have failed: the last 5 reasons, oldest first. */
@@ -267,11 +267,20 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /**
    * Pauses the job without a worker. Exits the handler by throwing an Error: do not catch it.
-   * {@code finally} blocks run, but their calls of this claim and of a space throw it too. Later,
-   * any worker reruns the handler from the top, so put all earlier side effects into steps.
+   * {@code finally} blocks run, but can change only the tags that this run has changed outside
+   * steps. Their other calls throw it too. Later, any worker reruns the handler from the top, so
+   * put all earlier side effects into steps.
    */
   public void sleep(String name, Duration time) {
     steps.await(lasting(name, time));
+  }
+
+  /**
+   * Like {@link #sleep}, but never returns, and stores no step: the handler runs again after this
+   * time, and can snooze again. The job counts no failure.
+   */
+  public void snooze(Duration time) {
+    steps.snooze(ClaimRelease.newBuilder().setRetryIn(lasting("", time).getTimeout()));
   }
 
   /** Like {@link #sleep}, but until a date, which can be in the past. */
@@ -373,16 +382,20 @@ public final class Claim<T extends Record> implements AutoCloseable {
     check();
     Consumer<dev.tuplet.v1.Transaction> commit =
         all -> Sender.join(end(Sender.checked(Report.newBuilder().setCommit(all))));
-    return new Committer(space, commit, wait -> steps.leave(wait, 0), origins)
-        .run(
-            Sender.FOREVER,
-            place,
-            transaction -> {
-              V result = body.apply(transaction);
-              transaction.checkReturned(result);
-              transaction.prepend(Change.newBuilder().setComplete(version));
-              return result;
-            });
+    var committer = new Committer(space, commit, wait -> steps.leave(wait, 0), origins);
+    return run(
+        committer,
+        transaction -> {
+          V result = body.apply(transaction);
+          transaction.checkReturned(result);
+          transaction.prepend(Change.newBuilder().setComplete(version));
+          return result;
+        });
+  }
+
+  private <V> V run(Committer committer, Function<Transaction, V> body) {
+    return ScopedValue.where(Scopes.STEP, List.of(this))
+        .call(() -> committer.run(Sender.FOREVER, place, body));
   }
 
   /** Puts the tuple back, and counts an error. A {@link Failure} sets how it is retried. */
@@ -480,7 +493,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
   /** Runs a transaction whose first change is a step. */
   <V> V commitStep(Function<Transaction, V> body) {
     var committer = new Committer(space, this::sendStep, wait -> steps.leave(wait, 1), origins);
-    V result = committer.run(Sender.FOREVER, place, body);
+    V result = run(committer, body);
     place = ByteString.EMPTY;
     return result;
   }
@@ -493,7 +506,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
         return;
       } catch (TupletException error) {
         if (worker == null) throw error;
-        // A worker waits for room. Otherwise its handler would run again.
+        // A worker waits for room. If that takes too long, the node ends the claim.
         lacksRoom = error.isFull() && !worker.isRunning();
         if (!error.isFull() || lacksRoom) throw Failure.ifUnstorable(error);
         worker.stream.report(Report.newBuilder().setWaitingForRoom(version));

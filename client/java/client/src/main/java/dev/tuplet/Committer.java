@@ -118,6 +118,7 @@ final class Committer {
 
   private void commit(Transaction run) {
     if (run.encoded.getChangesCount() == 0 && run.checks.isEmpty()) return;
+    BorrowedTags.check(space, run.encoded);
     run.claims.forEach(Claim::beginOutcome);
     try {
       commit.accept(run.encoded.clone().addAllChecks(run.checks).build());

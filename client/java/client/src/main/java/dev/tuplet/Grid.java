@@ -51,8 +51,9 @@ public abstract sealed class Grid extends Reads permits Space {
   }
 
   /**
-   * Sets the tuple of a unique key. The old one's lease, delay, failures and steps continue. If it
-   * stays claimed or ending for 5 s, fails with {@code TUPLE_BUSY}.
+   * Sets the tuple of a unique key. The old one's lease, delay and failures continue. Fails with
+   * {@code JOB_HAS_STEPS} if a step has run with the old fields, and with {@code TUPLE_BUSY} if it
+   * stays claimed for 5 s.
    *
    * <p>A {@link Write} with a delay, which can be zero, debounces a job. It never waits: the record
    * changes at once, and the job starts over after the delay. A run that has begun finishes first,
@@ -79,15 +80,23 @@ public abstract sealed class Grid extends Reads permits Space {
   }
 
   /**
-   * Atomically sets fields of one match, and returns false if there is none. Its other fields and
-   * its lease stay, and a job continues as it was. Fields, template and wait are as in {@link
-   * #increment}. Fails with {@code ROUTE_CHANGES} if the key would change.
+   * Atomically sets fields of the one match, and returns false if there is none. Its other fields
+   * stay, and a job continues as it was. Fields, template and wait are as in {@link #increment}.
+   *
+   * <p>Fails with {@code UPDATE_AMBIGUOUS} if several tuples match or the record has a lease, and
+   * with {@code JOB_HAS_STEPS} if a step has run with the old fields: see {@link UpdateOptions}.
+   * Fails with {@code ROUTE_CHANGES} if the key would change.
    *
    * <p>Fails with {@code FIELD_MISMATCH} if the record would reject the result. If its constructor
    * has code, the call reads the tuple for that.
    */
   public boolean update(Template<?> template, Map<String, ?> values) {
-    return edit(Duration.ZERO, tx -> tx.update(template, values)).isPresent();
+    return update(template, values, UpdateOptions.defaults());
+  }
+
+  /** Like {@link #update(Template, Map)}, for a record with a lease or a job with steps. */
+  public boolean update(Template<?> template, Map<String, ?> values, UpdateOptions options) {
+    return edit(Duration.ZERO, tx -> tx.update(template, values, options)).isPresent();
   }
 
   /** Like {@link #update(Template, Map)}, for one field. */

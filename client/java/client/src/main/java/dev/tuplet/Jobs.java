@@ -108,7 +108,9 @@ public final class Jobs {
   long change(Template<?> template, ChangeJobsRequest.Builder request) {
     Scopes.checkSpaceCall(space);
     space.names().check(template.named);
-    var sent = space.send(request.setTemplate(template.encoded), Duration.ZERO, Sender.TIMEOUT_MAX);
+    request.setTemplate(template.encoded).setRequestId(Space.newId().getRequestId());
+    BorrowedTags.check(space, request);
+    var sent = space.send(request, Duration.ZERO, Sender.TIMEOUT_MAX);
     try {
       return Sender.join(sent).getChangeJobs().getCount();
     } catch (TupletException error) {

@@ -2,19 +2,32 @@ package dev.tuplet;
 
 import dev.tuplet.v1.DeleteScheduleRequest;
 import dev.tuplet.v1.SetScheduleRequest;
+import dev.tuplet.v1.StoredTuple;
+import dev.tuplet.v1.TupleState;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.ZoneId;
 import java.time.ZoneOffset;
+import java.util.Comparator;
 import java.util.List;
 import java.util.Optional;
 import java.util.TreeMap;
+import java.util.function.BinaryOperator;
 
 /** The schedules of a space. Each makes the servers write a tuple repeatedly. */
 public final class Schedules {
-  /** A schedule. Either {@code every} or {@code cron} is null. {@code next} is null if paused. */
+  /**
+   * A schedule. Either {@code every} or {@code cron} is null. {@code next} is null if it is paused
+   * or has stopped. {@code error} is null, or why it has stopped: then set it again.
+   */
   public record Schedule(
-      String name, Duration every, String cron, String zone, Tuple tuple, Instant next) {}
+      String name,
+      Duration every,
+      String cron,
+      String zone,
+      Tuple tuple,
+      Instant next,
+      String error) {}
 
   /** The tuple of a schedule. While it is changed, a schedule has several versions. */
   @Tag("tuplet/schedule")
@@ -50,15 +63,15 @@ public final class Schedules {
   /** Returns all schedules, sorted by name. */
   public List<Schedule> list() {
     var template = Template.of(Row.class).where("next", Match.not(null));
-    State[] states = {State.READY, State.HANDED, State.CLAIMED, State.DELAYED, State.WAITING};
-    var newest = new TreeMap<String, Row>();
-    String cursor = null;
+    var newest = new TreeMap<String, StoredTuple>();
+    var later =
+        BinaryOperator.<StoredTuple>maxBy(Comparator.comparingLong(each -> rowOf(each).version));
+    var cursor = "";
     do {
-      var page = space.readPage(template, 1_000, cursor, states);
-      for (var row : page.tuples())
-        newest.merge(row.name, row, (a, b) -> a.version > b.version ? a : b);
-      cursor = page.cursor();
-    } while (cursor != null);
+      var page = space.find(template, Reads.limitedTo(1_000).setPageToken(cursor), State.values());
+      for (var each : page.getFoundList()) newest.merge(rowOf(each).name, each, later);
+      cursor = page.getNextPageToken();
+    } while (!cursor.isEmpty());
     return newest.values().stream().map(Schedules::decode).toList();
   }
 
@@ -70,10 +83,17 @@ public final class Schedules {
         .getDeleted();
   }
 
-  private static Schedule decode(Row row) {
+  private static Row rowOf(StoredTuple stored) {
+    return Values.decodeTuple(stored.getTuple(), Row.class);
+  }
+
+  private static Schedule decode(StoredTuple stored) {
+    var row = rowOf(stored);
+    var reason = stored.getJob().getReasonsList().stream().reduce("", (first, last) -> last);
+    var error = stored.getState() == TupleState.TUPLE_STATE_DEAD ? reason : null;
     var every = row.when instanceof Number ms ? Duration.ofMillis(ms.longValue()) : null;
     var cron = row.when instanceof String text ? text : null;
-    var next = row.next instanceof Instant at ? at : null;
-    return new Schedule(row.name, every, cron, row.zone, row.job, next);
+    var next = error == null && row.next instanceof Instant at ? at : null;
+    return new Schedule(row.name, every, cron, row.zone, row.job, next, error);
   }
 }

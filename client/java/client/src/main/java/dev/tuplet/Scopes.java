@@ -18,6 +18,9 @@ final class Scopes {
   /** The steps of the job whose handler runs in this thread, or null. */
   static final ThreadLocal<Steps> HANDLER = new ThreadLocal<>();
 
+  /** The claims whose step or transaction runs its function in this thread. */
+  static final ScopedValue<List<? extends Claim<?>>> STEP = ScopedValue.newInstance();
+
   private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
 
   /** Spring's record of the transaction of a thread. Null if the program does not use it. */
@@ -35,7 +38,8 @@ final class Scopes {
       // A repeated read of another space does no harm, and tests provoke a conflict this way.
       warnOnce(text + ". " + fix);
     }
-    if (HANDLER.get() != null) HANDLER.get().checkNotSuspended();
+    var steps = HANDLER.get();
+    if (steps != null && steps.borrowed.isEmpty()) steps.checkNotSuspended();
   }
 
   /** A step or an end of a claim would take effect even if the run is discarded. */

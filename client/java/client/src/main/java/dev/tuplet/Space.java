@@ -67,6 +67,7 @@ public final class Space extends Grid {
   public CompletableFuture<Void> writeAsync(Record tuple) {
     Scopes.checkSpaceCall(this);
     var request = writing(tuple);
+    BorrowedTags.check(this, request);
     var checked = names().checked(Write.of(tuple).tuple().getClass());
     // The client must not close between the check and the write.
     Runnable keepsOpen = checked::isDone;
@@ -229,8 +230,8 @@ public final class Space extends Grid {
    * the space until a worker has run {@code onDead} for it. If the worker has no {@code onDead}, a
    * job with steps is dead, and any other one is removed.
    *
-   * <p>The call is not atomic: if it fails, repeat it, and after a failover its number can be too
-   * low. To decide by that number, use {@link Transaction#cancel}.
+   * <p>The call is not atomic: if it fails, repeat it. To change something else in the same commit,
+   * use {@link Transaction#cancel}.
    */
   public long cancel(Template<?> template, String reason, State... states) {
     var request = ChangeJobsRequest.newBuilder().addAllStates(encode(states));
@@ -459,6 +460,7 @@ public final class Space extends Grid {
   @Override
   Reply call(Message.Builder request) {
     Scopes.checkSpaceCall(this);
+    BorrowedTags.check(this, request);
     return Sender.join(send(request, Duration.ZERO, sender.timeout));
   }
 

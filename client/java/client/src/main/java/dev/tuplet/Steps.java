@@ -10,6 +10,7 @@ import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -37,6 +38,11 @@ final class Steps {
   volatile Postponed postponed;
 
   final Claim<?> claim;
+  final StoredSteps stored;
+
+  /** See {@link BorrowedTags}. Only the handler's thread uses it. */
+  final Set<Object> borrowed = new HashSet<>();
+
   private final Set<String> begun = ConcurrentHashMap.newKeySet();
   private final Map<String, Throwable> failed = new ConcurrentHashMap<>();
 
@@ -51,6 +57,7 @@ final class Steps {
 
   Steps(Claim<?> claim) {
     this.claim = claim;
+    stored = new StoredSteps(claim.stored.getJob());
   }
 
   /** Runs a step with one call for all claims that have not finished it. */
@@ -92,12 +99,14 @@ final class Steps {
   private static <C extends Claim<?>> List<?> call(
       List<C> claims, String name, Batch.Step<C, ?> body) throws Exception {
     Scopes.checkOutsideDatabaseTransaction(name);
-    var begin = Settlement.newBuilder().setBegin(name);
+    Function<C, CompletableFuture<?>> begin =
+        claim -> claim.send(Settlement.newBuilder().setBegin(claim.steps.stored.nameOf(name)));
     // A step in doubt may have had its effect, so the job must not be dropped from now on.
-    if (claims.get(0).ending().isEmpty())
-      claims.stream().map(claim -> claim.send(begin)).toList().forEach(Sender::join);
+    if (claims.get(0).ending().isEmpty()) claims.stream().map(begin).toList().forEach(Sender::join);
     claims.forEach(Claim::check);
-    var values = body.run(claims, claims.stream().map(claim -> claim.steps.keyOf(name)).toList());
+    var keys =
+        claims.stream().map(claim -> claim.steps.keyOf(claim.steps.stored.nameOf(name))).toList();
+    var values = ScopedValue.where(Scopes.STEP, claims).call(() -> body.run(claims, keys));
     if (values.size() == claims.size()) return values;
     throw new IllegalArgumentException("step \"" + name + "\" must return a result for each job");
   }
@@ -111,7 +120,7 @@ final class Steps {
         var result = StepResults.encode(values.get(at));
         // The first attempt gets the same value as a retry.
         onEncoded.accept(claims.get(at), restored(values.get(at), result, type));
-        var item = Settlement.newBuilder().setStep(stepOf(name, result));
+        var item = Settlement.newBuilder().setStep(with(claims.get(at).steps.stepOf(name), result));
         stored.add(claims.get(at).send(Sender.checked(item)));
       }
       Sender.join(CompletableFuture.allOf(stored.toArray(CompletableFuture[]::new)));
@@ -128,8 +137,9 @@ final class Steps {
     if (known != null) return noted(decode(known.getResult(), type));
     running.readLock().lock();
     failed.remove(name);
+    var step = stepOf(name).build();
     try {
-      return noted(claim.commitStep(run -> addStep(run, name, type, body.apply(run))));
+      return noted(claim.commitStep(run -> addStep(run, step, type, body.apply(run))));
     } catch (Throwable error) {
       begun.remove(name);
       // If it certainly had no effect, other steps can follow.
@@ -152,11 +162,11 @@ final class Steps {
   }
 
   /** Returns the result as a retry will get it. */
-  private <V> V addStep(Transaction run, String name, Class<V> type, Object returned) {
+  private <V> V addStep(Transaction run, Step step, Class<V> type, Object returned) {
     try {
       var result = StepResults.encode(returned);
       var change = Change.newBuilder();
-      change.getSaveStepBuilder().setClaim(claim.version).setStep(stepOf(name, result));
+      change.getSaveStepBuilder().setClaim(claim.version).setStep(with(step.toBuilder(), result));
       run.prepend(change);
       return restored(returned, result, type);
     } catch (RuntimeException error) {
@@ -164,8 +174,13 @@ final class Steps {
     }
   }
 
-  private static Step.Builder stepOf(String name, Value result) {
-    var step = Step.newBuilder().setName(name);
+  /** Call it outside the step's own function. */
+  private Step.Builder stepOf(String name) {
+    boolean isInner = Scopes.STEP.orElse(List.of()).contains(claim);
+    return Step.newBuilder().setName(stored.nameOf(name)).setInner(isInner);
+  }
+
+  private static Step.Builder with(Step.Builder step, Value result) {
     return result.hasNullValue() ? step : step.setResult(result);
   }
 
@@ -194,22 +209,16 @@ final class Steps {
     var asked = wait.clone().clearName().clearTimeout().clearUntil().build();
     var known = begin(wait.getName(), asked);
     if (known != null) return known;
-    checkNotRenamed(wait.getName(), asked);
-    throw endWith(wait, 0);
+    throw endWith(
+        Settlement.newBuilder().setWaitFor(wait.setName(stored.nameOf(wait.getName()))), 0);
   }
 
-  /** A renamed wait would wait again for the tuples that the job already has. */
-  private void checkNotRenamed(String name, Wait wait) {
-    for (var step : claim.stored.getJob().getStepsList()) {
-      boolean isUnused = step.getTuplesCount() > 0 && !begun.contains(step.getName());
-      if (!isUnused || !step.getWaitFor().equals(wait)) continue;
-      var text = "the job has already taken the tuples of wait \"%s\", under the name \"%s\"";
-      var error =
-          new TupletException(
-              "STEP_CHANGED", text.formatted(name, step.getName()), "Keep the old name.", true);
-      failed.put(name, error);
-      throw error;
-    }
+  void snooze(ClaimRelease.Builder release) {
+    checkAlone();
+    checkCaller();
+    if (postponed != null) throw postponed;
+    claim.check();
+    throw endWith(Settlement.newBuilder().setRelease(release), 0);
   }
 
   /**
@@ -219,17 +228,17 @@ final class Steps {
   void leave(Wait.Builder wait, int ownSteps) {
     if (claim.worker == null) return;
     checkAlone();
-    throw endWith(wait, ownSteps);
+    throw endWith(Settlement.newBuilder().setWaitFor(wait), ownSteps);
   }
 
-  private Postponed endWith(Wait.Builder wait, int ownSteps) {
+  private Postponed endWith(Settlement.Builder end, int ownSteps) {
     if (claim.worker == null || running.getReadLockCount() > ownSteps)
       throw new IllegalStateException("a job can wait only in a worker, and not during a step");
     leaving.lock();
     try {
       checkNotSuspended();
       try {
-        claim.end(Settlement.newBuilder().setWaitFor(wait));
+        claim.end(end);
       } catch (TupletException error) {
         // The claim has ended, and a catch block must not take that for a failure of the job.
         if (!TupletException.has(error, "JOB_CANCELLED", "OUTCOME_UNKNOWN")) throw error;
@@ -263,10 +272,10 @@ final class Steps {
     Scopes.warnOnce(
         "the handler of "
             + Values.decode(claim.stored.getTuple().getFields(0))
-            + " has continued after its job began to wait, although the job has not failed."
-            + " Its results and its calls of the space were ignored, but other effects were not."
-            + " Catch Exception instead of Throwable, and do not call the space in a finally block"
-            + " around a wait.");
+            + " has continued after its job began to wait, although the job has not failed. Its"
+            + " results were ignored, and it could change only the tags that it had changed outside"
+            + " steps, but other effects took place. Catch Exception instead of Throwable, and give"
+            + " back in a finally block only what the same run has borrowed.");
   }
 
   /** A step's function can cover the whole batch, and a later batch must not get its result. */
@@ -299,10 +308,20 @@ final class Steps {
     if (postponed != null) throw postponed;
     claim.check();
     if (!begun.add(name))
-      throw new Failure("this handler has already run " + step + "; rename one").noRetry();
-    for (var known : claim.stored.getJob().getStepsList())
-      if (known.getName().equals(name)) return checked(known, wait);
-    if (failed.isEmpty() || failed.containsKey(name)) return null;
+      throw new Failure(
+              "this handler has already run "
+                  + step
+                  + "; rename one, or to look again later, use claim.snooze")
+          .noRetry();
+    var known = stored.visit(stored.nameOf(name));
+    if (known != null) return checked(known, wait);
+    if (failed.isEmpty() || failed.containsKey(name)) {
+      var refusal = stored.refusal(stored.nameOf(name));
+      if (refusal == null) return null;
+      failed.put(name, refusal);
+      begun.remove(name);
+      throw refusal;
+    }
     begun.remove(name);
     throw new TupletException(
         "STEP_FAILED", step + " cannot begin until these steps have succeeded: " + failed);

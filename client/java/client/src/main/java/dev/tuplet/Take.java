@@ -108,6 +108,7 @@ final class Take<T extends Record> {
 
   /** Returns whether it has got a tuple. A failed attempt keeps none, so its error is definite. */
   private boolean attempt() throws InterruptedException {
+    BorrowedTags.check(space, request);
     var timeout = space.sender.timeout;
     // Before the return, this attempt could get a newer tuple, or none (protocol K3).
     Sender.await(returned.copy().completeOnTimeout(null, timeout.toNanos(), TimeUnit.NANOSECONDS));

@@ -9,7 +9,6 @@ import dev.tuplet.v1.Increment;
 import dev.tuplet.v1.JobCancellation;
 import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.Reply;
-import dev.tuplet.v1.Update;
 import dev.tuplet.v1.Value;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -235,7 +234,12 @@ public final class Transaction extends Reads {
    * fails with {@code CONDITION_FAILED}.
    */
   public Void update(Template<?> template, Map<String, ?> values) {
-    var update = Update.newBuilder().setTemplate(template.unsorted());
+    return update(template, values, UpdateOptions.defaults());
+  }
+
+  /** Like {@link #update(Template, Map)}, for a record with a lease or a job with steps. */
+  public Void update(Template<?> template, Map<String, ?> values, UpdateOptions options) {
+    var update = options.encoded.toBuilder().setTemplate(template.unsorted());
     var fields = new LinkedHashMap<Integer, Value>();
     for (var each : values.entrySet()) {
       int at = position(template, each.getKey());
@@ -437,6 +441,7 @@ public final class Transaction extends Reads {
   @Override
   Reply call(Message.Builder request) {
     checkOpen();
+    BorrowedTags.check(space, request);
     if (unflushed.getChangesCount() + unflushed.getChecksCount() > REPEATED_MAX) flush();
     var reply = send(request);
     var check = checkOf(reply);

@@ -17,23 +17,27 @@ public final class WorkerOptions {
   final Duration offlineTimeout;
   final ThreadFactory threads;
   final BiConsumer<Throwable, Claim<?>> onFailure;
+  final StepChanges stepChanges;
 
   private WorkerOptions(
       WorkStart start,
       Duration offlineTimeout,
       ThreadFactory threads,
-      BiConsumer<Throwable, Claim<?>> onFailure) {
+      BiConsumer<Throwable, Claim<?>> onFailure,
+      StepChanges stepChanges) {
     this.start = start;
     this.offlineTimeout = Objects.requireNonNull(offlineTimeout);
     this.threads = Objects.requireNonNull(threads);
     this.onFailure = Objects.requireNonNull(onFailure);
+    this.stepChanges = Objects.requireNonNull(stepChanges);
   }
 
   /** Returns the default options. */
   public static WorkerOptions defaults() {
     var start = WorkStart.newBuilder().setConcurrency(1).build();
     var threads = Sender.daemons("tuplet-worker");
-    return new WorkerOptions(start, Duration.ofSeconds(60), threads, WorkerOptions::warn);
+    return new WorkerOptions(
+        start, Duration.ofSeconds(60), threads, WorkerOptions::warn, StepChanges.none());
   }
 
   /** Sets how many handlers can run at the same time, up to 4,096. Default: 1. */
@@ -75,23 +79,28 @@ public final class WorkerOptions {
 
   /** Interrupts the handlers if no node is reachable for this long. Default: 60 seconds. */
   public WorkerOptions offlineTimeout(Duration offlineTimeout) {
-    return new WorkerOptions(start, offlineTimeout, threads, onFailure);
+    return new WorkerOptions(start, offlineTimeout, threads, onFailure, stepChanges);
   }
 
   /** Sets the handlers' threads, such as {@code Thread.ofVirtual().factory()}. Default: daemons. */
   public WorkerOptions threads(ThreadFactory threads) {
-    return new WorkerOptions(start, offlineTimeout, threads, onFailure);
+    return new WorkerOptions(start, offlineTimeout, threads, onFailure, stepChanges);
   }
 
   /** Sets a listener for handlers that throw, hang or lose their results. Default: a warning. */
   public WorkerOptions onFailure(BiConsumer<Throwable, Claim<?>> onFailure) {
-    return new WorkerOptions(start, offlineTimeout, threads, onFailure);
+    return new WorkerOptions(start, offlineTimeout, threads, onFailure, stepChanges);
+  }
+
+  /** Says which steps were renamed, added or removed since older jobs have stored theirs. */
+  public WorkerOptions stepChanges(StepChanges stepChanges) {
+    return new WorkerOptions(start, offlineTimeout, threads, onFailure, stepChanges);
   }
 
   private WorkerOptions with(Consumer<WorkStart.Builder> change) {
     var changed = start.toBuilder();
     change.accept(changed);
-    return new WorkerOptions(changed.build(), offlineTimeout, threads, onFailure);
+    return new WorkerOptions(changed.build(), offlineTimeout, threads, onFailure, stepChanges);
   }
 
   private static int checked(String name, int count, int max) {

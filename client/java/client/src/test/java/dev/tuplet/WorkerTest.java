@@ -125,22 +125,6 @@ class WorkerTest extends ServerTestBase {
   }
 
   @Test
-  void aRenamedWaitFails() throws Exception {
-    var approval = Template.of("approval");
-    space.writeMany(List.of(Tuple.of("request"), Tuple.of("approval")));
-    var failure = new CompletableFuture<Throwable>();
-    var options = WorkerOptions.defaults().onFailure((error, job) -> failure.complete(error));
-    Handler<Tuple> handler =
-        claim -> {
-          claim.waitFor(claim.steps().isEmpty() ? "old" : "new", approval);
-          return null;
-        };
-    try (var worker = space.worker(Template.of("request"), options, handler)) {
-      assertTrue(TupletException.has(failure.get(), "STEP_CHANGED"));
-    }
-  }
-
-  @Test
   void aSuspendedHandlerClosesItsResourcesAndCanChangeNothing() throws Exception {
     var refund = Tuple.of("refund");
     var errors = new CopyOnWriteArrayList<Object>();
