@@ -91,7 +91,7 @@ final class Names {
   private synchronized CompletableFuture<Void> list() {
     long now = System.nanoTime();
     if (!listing.isDone() || hasListed && dueNanos - now > SAVED_NANOS) return awaited;
-    dueNanos = now + Math.max(0, dueNanos - now) + PAUSE_NANOS;
+    dueNanos = now + Math.clamp(dueNanos - now, 0, SAVED_NANOS) + PAUSE_NANOS;
     askedNanos = now;
     var sent = space.send(ListDefinitionsRequest.newBuilder(), Duration.ZERO, space.sender.timeout);
     listing = sent.handle(this::listed);

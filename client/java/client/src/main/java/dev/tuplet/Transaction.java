@@ -326,6 +326,7 @@ public final class Transaction extends Reads {
     claim.check();
     add(Change.newBuilder().setComplete(claim.version), null);
     claims.add(claim);
+    origins.add(claim.stored.getTuple(), Origins.Use.TAKEN);
     return null;
   }
 

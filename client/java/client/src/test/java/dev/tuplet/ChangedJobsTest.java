@@ -166,8 +166,9 @@ class ChangedJobsTest extends ServerTestBase {
   void aScheduleThatHasStoppedIsListedWithItsError() throws Exception {
     record Tick(long id) {}
     var own = client.admin().createSpace("stopped-schedule");
-    own.define(Definition.of(Tick.class));
     own.schedules().set("tick", Duration.ofSeconds(1), Tuple.of("tick", "one"));
+    own.delete(Template.of("tick", "one"));
+    own.define(Definition.of(Tick.class));
     until(() -> own.schedules().list().getFirst().error() != null);
     assertNull(own.schedules().list().getFirst().next());
   }

@@ -101,7 +101,7 @@ class SpaceTest extends ServerTestBase {
     assertEquals(
         List.of(
             new Schedules.Schedule(
-                "tick", null, "0 0 1 1 *", zone.getId(), Tuple.of("tick"), next)),
+                "tick", null, "0 0 1 1 *", zone.getId(), Tuple.of("tick"), next, null)),
         space.schedules().list());
     fails("REQUEST_INVALID", () -> space.schedules().set("tick", "often", zone, Tuple.of("tick")));
   }

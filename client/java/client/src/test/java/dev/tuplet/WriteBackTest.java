@@ -57,6 +57,14 @@ class WriteBackTest extends ServerTestBase {
               claim.complete(claim.tuple().movedTo(city));
             },
             city -> {
+              var claim = own.claimMany(CUSTOMERS, 1).getFirst();
+              own.transact(
+                  tx -> {
+                    tx.complete(claim);
+                    tx.write(claim.tuple().movedTo(city));
+                  });
+            },
+            city -> {
               var moved = new Address(city);
               var values = Map.of("home", moved, "others", Map.of("work", moved));
               own.update(CUSTOMERS.where("id", 1), values);
