@@ -62,6 +62,7 @@ public abstract sealed class Grid extends Reads permits Space {
   public void put(Record tuple) {
     var space = (Space) this;
     var write = space.checked(tuple);
+    Scopes.checkNotCancelledJob(write.tuple());
     if (Origins.mustReadFirst(space, write.tuple())) {
       space.transact(tx -> tx.put(tuple));
       return;

@@ -24,8 +24,8 @@ final class Names {
   /** It can save up for 8 listings, so a program that starts or was idle misses no definition. */
   private static final long SAVED_NANOS = 8 * PAUSE_NANOS;
 
-  /** A listing needs all partitions. If one is away, calls go on with the last listing. */
-  private static final long WAIT_MS = 1_000;
+  /** A listing needs all partitions. After this silence, calls go on with the last listing. */
+  private static final long SILENCE_NANOS = 5_000_000_000L;
 
   /** How often a call that waits, a worker or a subscription looks for new names. */
   private static final long WATCH_NANOS = 2_000_000_000L;
@@ -41,7 +41,9 @@ final class Names {
   private volatile long askedNanos = System.nanoTime();
   private long dueNanos = askedNanos;
   private CompletableFuture<Void> listing = DONE;
-  private CompletableFuture<Void> awaited = DONE;
+
+  /** When the request of {@link #byTag} was sent, and when the first unanswered one after it. */
+  private long listedNanos = askedNanos, silentNanos = askedNanos;
 
   Names(Space space) {
     this.space = space;
@@ -90,19 +92,22 @@ final class Names {
 
   private synchronized CompletableFuture<Void> list() {
     long now = System.nanoTime();
-    if (!listing.isDone() || hasListed && dueNanos - now > SAVED_NANOS) return awaited;
+    if (dueNanos - now > SAVED_NANOS && (hasListed || !listing.isDone())) return listing;
     dueNanos = now + Math.clamp(dueNanos - now, 0, SAVED_NANOS) + PAUSE_NANOS;
+    if (listedNanos == askedNanos) silentNanos = now;
     askedNanos = now;
     var sent = space.send(ListDefinitionsRequest.newBuilder(), Duration.ZERO, space.sender.timeout);
-    listing = sent.handle(this::listed);
-    awaited = listing.copy();
-    if (hasListed) awaited.completeOnTimeout(null, WAIT_MS, TimeUnit.MILLISECONDS);
-    return awaited;
+    listing = sent.handle((reply, error) -> listed(now, reply, error)).copy();
+    if (hasListed)
+      listing.completeOnTimeout(null, silentNanos + SILENCE_NANOS - now, TimeUnit.NANOSECONDS);
+    return listing;
   }
 
-  private Void listed(Reply reply, Throwable error) {
+  private synchronized Void listed(long sentNanos, Reply reply, Throwable error) {
     if (error instanceof TupletException own && !hasListed) throw own.as(own.reason(), true);
-    if (error != null) return null;
+    if (error != null || sentNanos - listedNanos < 0) return null;
+    listedNanos = sentNanos;
+    silentNanos = System.nanoTime();
     var all = new ConcurrentHashMap<String, Definition>();
     for (var each : reply.getListDefinitions().getDefinitionsList()) addTo(all, each);
     byTag = all;

@@ -8,6 +8,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.function.Function;
 import java.util.stream.Stream;
 
 /**
@@ -124,18 +125,19 @@ final class Origins {
   }
 
   private static Value restore(String name, Value written, Set<Value> stored, Type type) {
-    if (stored.size() > 1
-        && (stored.contains(written)
-            || stored.stream().anyMatch(each -> isCopy(written, each, type)))) return written;
-    return only(name, stored.stream().map(each -> UnknownKeys.restore(name, written, each, type)));
-  }
-
-  /** Whether a value is one of several that were read, and has brought its unknown keys along. */
-  private static boolean isCopy(Value written, Value stored, Type type) {
-    return (written.hasRecordValue() || written.hasListValue())
-        && UnknownKeys.isUnchanged(written, stored, type)
-        && (written.hasListValue()
-            || UnknownKeys.restore("", written, stored, type).equals(written));
+    if (stored.contains(written) || !written.hasRecordValue() && !written.hasListValue())
+      return written;
+    Function<Value, Value> from = each -> UnknownKeys.restore(name, written, each, type);
+    var same =
+        stored.stream()
+            .filter(each -> stored.size() > 1 && UnknownKeys.isUnchanged(written, each, type))
+            .map(from)
+            .toList();
+    // A record that was read brings its own keys along, and an unchanged list is stored as it was.
+    if (same.contains(written)) return written;
+    return only(
+        name,
+        written.hasListValue() && !same.isEmpty() ? same.stream() : stored.stream().map(from));
   }
 
   private static <V> V only(String what, Stream<V> results) {

@@ -141,9 +141,9 @@ class ChangedJobsTest extends ServerTestBase {
     var chair = Template.of(Chair.class).where("id", 1);
     var sold = Map.of("state", "sold");
     assertTrue(space.update(chair, sold, UpdateOptions.defaults().keepLease()));
-    fails("UPDATE_AMBIGUOUS", () -> space.update(chair, sold));
+    fails("UPDATE_AMBIGUOUS", () -> space.update(chair, "state", "paid"));
     space.transact(tx -> tx.update(chair, sold, UpdateOptions.defaults().lease(Write.FOREVER)));
-    assertTrue(space.update(chair, sold));
+    assertTrue(space.update(chair, "state", "paid"));
     assertTrue(space.update(chair, sold, UpdateOptions.defaults().lease(SHORT)));
     until(() -> space.count(chair) == 0);
   }
@@ -175,14 +175,15 @@ class ChangedJobsTest extends ServerTestBase {
 
   @Test
   void aJobWithoutRoomGivesUpItsWorkerWithoutAFailure() throws Exception {
-    var settings = SpaceSettings.newBuilder().setQuotas(SpaceQuotas.newBuilder().setTuplesMax(2));
+    var settings = SpaceSettings.newBuilder().setQuotas(SpaceQuotas.newBuilder().setTuplesMax(3));
     var full = client.admin().createSpace("no-room", settings.build());
-    full.writeMany(List.of(Tuple.of("job", 9), Tuple.of("job", 0)));
+    full.writeMany(List.of(Tuple.of("job", 3), Tuple.of("job", 0), Tuple.of("other")));
     var jobs = Template.of("job", Long.class);
     Handler<Tuple> handler =
         claim -> {
           var results = Collections.nCopies((int) claim.tuple().getLong(1), Tuple.of("result"));
-          claim.transact("write", tx -> tx.writeMany(results));
+          for (var step : List.of("fits", "does not fit"))
+            claim.transact(step, tx -> tx.writeMany(results));
           return null;
         };
     try (var _ = full.worker(jobs, handler)) {
@@ -190,6 +191,6 @@ class ChangedJobsTest extends ServerTestBase {
     }
     var left = full.find(jobs, Reads.limitedTo(1)).getFound(0);
     assertEquals(
-        List.of(9L, 0), List.of(left.getTuple().getFields(1).getIntValue(), left.getFailures()));
+        List.of(3L, 0), List.of(left.getTuple().getFields(1).getIntValue(), left.getFailures()));
   }
 }

@@ -102,15 +102,20 @@ class WorkerTest extends ServerTestBase {
   }
 
   @Test
-  void aCancelledJobCountsUntilItsHandlerEnds() throws Exception {
+  void aCancelledJobCountsUntilItsHandlerEndsAndCannotStartOver() throws Exception {
     space.define(Definition.of("print").key("1").concurrencyPerKey(1));
     var jobs = Template.of("print", "hall", Long.class);
     var running = new CompletableFuture<Claim<Tuple>>();
+    var put = new CompletableFuture<String>();
     var mayEnd = new CompletableFuture<List<Tuple>>();
     Handler<Tuple> handler =
         claim -> {
           running.complete(claim);
-          return mayEnd.join();
+          var results = mayEnd.join();
+          if (claim.lost().isPresent())
+            put.complete(
+                assertThrows(TupletException.class, () -> space.put(claim.tuple())).reason());
+          return results;
         };
     space.writeMany(List.of(Tuple.of("print", "hall", 0), Tuple.of("print", "hall", 1)));
     try (var worker = space.worker(jobs, WorkerOptions.defaults().concurrency(2), handler)) {
@@ -120,6 +125,7 @@ class WorkerTest extends ServerTestBase {
       long ready = space.count(jobs, State.READY);
       mayEnd.complete(List.of());
       assertEquals(List.of(Optional.empty(), 1L), List.of(next, ready));
+      assertEquals("JOB_CANCELLED", put.get());
       until(() -> space.count(jobs) == 0);
     }
   }

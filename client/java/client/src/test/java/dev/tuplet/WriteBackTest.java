@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import org.junit.jupiter.api.Test;
 
 /** An old program writes back what a newer one has stored. */
@@ -114,6 +115,13 @@ class WriteBackTest extends ServerTestBase {
     fails(
         "FIELD_MISMATCH",
         () -> own.transact(tx -> tx.takeMany(CUSTOMERS).forEach(c -> tx.write(c.movedTo("Kiel")))));
+    Function<Customer, Customer> withCopiedList =
+        c -> new Customer(c.id, c.home, c.others, c.movedTo("Kiel").past);
+    fails(
+        "FIELD_MISMATCH",
+        () ->
+            own.transact(
+                tx -> tx.writeMany(tx.takeMany(CUSTOMERS).stream().map(withCopiedList).toList())));
     own.transact(
         tx -> {
           for (var c : tx.takeMany(CUSTOMERS))
