@@ -60,7 +60,7 @@ function check(tag) {
 function set(version) {
   if (!/^(0|[1-9]\d*)(\.(0|[1-9]\d*)){2}(-dev|-rc\.[1-9]\d*)?$/.test(version))
     fail(`invalid version "${version}": expected the form 1.2.3, 1.2.3-rc.1 or 1.2.3-dev`);
-  if (released !== undefined && !isHigher(version, released))
+  if (released !== undefined && !isHigher(version.replace('-dev', ''), released))
     fail(`${version} must be higher than ${released}: a released version never changes`);
   if (!unreleased.test(changelog))
     fail('CHANGELOG.md has no section "## Unreleased": describe the changes there first');

@@ -150,6 +150,14 @@ test.serial('alerts fire for workers, tuples and clients that cause trouble', as
       await client.space('small').writeMany(Array.from({ length: 95 }, () => ['full']));
     },
   });
+  await watch.fire(['TupletJobsBlocked'], {
+    once: async () => {
+      const results = Array.from({ length: 100 }, () => ['result']);
+      const worker = client.space('small').worker(['full'], () => results, { onFailure() {} });
+      await client.space('small').read(['full'], { states: ['delayed'] });
+      await worker.close();
+    },
+  });
   await watch.fire(['TupletHistoryCut'], {
     once: () => client.admin.createSpace('kept', { keepDone: '1d', maxDoneBytes: 2 ** 20 }),
     again: () => client.space('kept').write(['x'.repeat(600_000)], { leaseMs: 1 }),

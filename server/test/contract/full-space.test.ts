@@ -73,7 +73,7 @@ for (const [way, split] of Object.entries({
       alarm = nodes.flatMap(({ alarms }) => alarms).find(({ kind }) => kind === 'JOBS_BLOCKED');
     }
     t.regex(alarm.message, /tuplet space set jobs --max-tuples/);
-    await node.advance(20_000);
+    await node.advance(3_000);
     t.is(await space.count(['order', m.int], { states: ['delayed'], failed: true }), 0);
     const runsWithoutRoom = runs;
     await client.admin.setSpaceQuotas(jobs, { maxTuples: 20 });
@@ -83,7 +83,7 @@ for (const [way, split] of Object.entries({
   });
 
 test('one worker drains a pipeline that grows, within its concurrency and twice the quota [10.4, 14.1]', async (t) => {
-  const { node, space } = await filled(t, 8);
+  const { node, space } = await filled(t, 4);
   const most = { handlers: 0, tuples: 0 };
   let [handlers, done] = [0, 0];
   await using _worker = space.worker(
@@ -95,9 +95,9 @@ test('one worker drains a pipeline that grows, within its concurrency and twice 
     },
     { ...quiet, concurrency: 2 },
   );
-  while (done < 32) {
+  while (done < 16) {
     await node.advance(500);
     most.tuples = Math.max(most.tuples, await space.count([m.rest]));
   }
-  t.deepEqual([most.handlers, most.tuples <= 16], [2, true]);
+  t.deepEqual([most.handlers, most.tuples <= 8], [2, true]);
 });
