@@ -207,8 +207,8 @@ export class Space {
    * it resolves with that tuple. If the outcome cannot be determined, the promise rejects with
    * `definite: false` within one session lease, and any tuple that was taken returns to the space.
    *
-   * To limit the wait, use `waitMs` or `signal`, not `Promise.race`: the take would continue, and
-   * remove a tuple that your program never gets.
+   * To limit the wait, use `waitMs` or `signal`. If this promise loses a `Promise.race`, its tuple returns to the
+   * space. Your own async function around a take keeps running when it loses a race, so pass it a signal.
    *
    * ```ts
    * const [, id] = await space.take(['job', t.int]);
@@ -224,8 +224,8 @@ export class Space {
     options: TakeOptions,
   ): Promise<MatchedTuple<From> | undefined>;
   take(template: unknown, options?: TakeOptions): Promise<unknown> {
-    return this.#calls.run(methods.take, options, takeChecks, () =>
-      this.#calls.findOne('take', template, options, options?.waitMs ?? Infinity),
+    return this.#calls.runTake(methods.take, options, takeChecks, (promise) =>
+      this.#calls.findOne('take', template, options, options?.waitMs ?? Infinity, promise),
     );
   }
 
@@ -277,8 +277,8 @@ export class Space {
     template: From,
     options?: CallOptions & OrderOptions,
   ): Promise<MatchedTuple<From> | undefined> {
-    return this.#calls.run(methods.takeIfExists, options, takeIfExistsChecks, () =>
-      this.#calls.findOne('take', template, options, 0),
+    return this.#calls.runTake(methods.takeIfExists, options, takeIfExistsChecks, (promise) =>
+      this.#calls.findOne('take', template, options, 0, promise),
     );
   }
 
@@ -324,8 +324,8 @@ export class Space {
     template: From,
     options?: TakeOptions & ManyOptions,
   ): Promise<MatchedTuple<From>[]> {
-    return this.#calls.run(methods.takeMany, options, takeManyChecks, () =>
-      this.#calls.findMany('take', template, options),
+    return this.#calls.runTake(methods.takeMany, options, takeManyChecks, (promise) =>
+      this.#calls.findMany('take', template, options, promise),
     );
   }
 
@@ -764,8 +764,8 @@ export class Space {
     options: ClaimOptions,
   ): Promise<Claim<MatchedTuple<From>> | undefined>;
   claim(template: unknown, options?: ClaimOptions): Promise<unknown> {
-    return this.#calls.run(methods.claim, options, claimChecks, () =>
-      this.#claims.claim(template, options),
+    return this.#calls.runTake(methods.claim, options, claimChecks, (promise) =>
+      this.#claims.claim(template, options, promise),
     );
   }
 
@@ -777,8 +777,8 @@ export class Space {
     template: From,
     options?: ClaimOptions & ManyOptions,
   ): Promise<Claim<MatchedTuple<From>>[]> {
-    return this.#calls.run(methods.claimMany, options, claimManyChecks, () =>
-      this.#claims.claimMany(template, options),
+    return this.#calls.runTake(methods.claimMany, options, claimManyChecks, (promise) =>
+      this.#claims.claimMany(template, options, promise),
     ) as Promise<never>;
   }
 

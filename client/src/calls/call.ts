@@ -11,6 +11,7 @@ import {
   type Responses,
 } from '../engine/operation.ts';
 import type { UnconfirmedListener } from '../heartbeat/last-receipts.ts';
+import type { TakePromise } from './take-promise.ts';
 
 /** Converts a response to the result of its call. Throws DecodeError. */
 export type ReadResponse<Name extends CallName, Result> = (
@@ -18,13 +19,22 @@ export type ReadResponse<Name extends CallName, Result> = (
   operation: Operation,
 ) => Result;
 
+/** A take of the program. */
+interface Take<Result> {
+  readonly promise: TakePromise<unknown>;
+  /** Sends the same request as a new call. */
+  again(): Promise<Result>;
+}
+
 const resolved = Promise.resolve();
 
 export class Call<Result, Name extends CallName = CallName> extends Operation<Name> {
   onUnconfirmed: UnconfirmedListener | undefined;
+  take: Take<Result> | undefined;
+  #hasLostRaces = false;
   readonly #read: (response: never, operation: Operation) => Result;
   #result: Result | undefined;
-  #resolve: ((result: Result) => void) | undefined;
+  #resolve: ((result: Result | Promise<Result>) => void) | undefined;
   #reject: ((error: TupletError) => void) | undefined;
   #unlisten: (() => void) | undefined;
 
@@ -43,14 +53,27 @@ export class Call<Result, Name extends CallName = CallName> extends Operation<Na
     });
   }
 
+  override get isRaced(): boolean {
+    return this.take?.promise.isRaced === true;
+  }
+
+  override accepts(): boolean {
+    this.#hasLostRaces = this.take?.promise.win() === false;
+    return !this.#hasLostRaces;
+  }
+
   override read(response: Responses[Name]): void {
     this.#result = this.#read(response as never, this);
   }
 
   override succeed(): void {
     this.#unlisten?.();
-    // The result needs two microtasks to pass `SpaceCalls.run`, so this is set just before the program continues.
-    if (this.effect === 'takes') void resolved.then().then(() => this.#delivered());
+    // The result needs three microtasks to pass `SpaceCalls.runTake`, so this is set just before the program continues.
+    if (this.effect === 'takes')
+      void resolved
+        .then()
+        .then()
+        .then(() => this.#delivered());
     this.#resolve?.(this.#result as Result);
   }
 
@@ -60,7 +83,10 @@ export class Call<Result, Name extends CallName = CallName> extends Operation<Na
 
   override fail(error: TupletError): void {
     this.#unlisten?.();
-    this.#reject?.(error);
+    const { take } = this;
+    // A loop can race the same promise again.
+    if (take && this.#hasLostRaces) take.promise.onNextUse(() => this.#resolve?.(take.again()));
+    else this.#reject?.(error);
   }
 
   override unconfirmed(tupleIds: readonly number[]): void {

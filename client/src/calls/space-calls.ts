@@ -26,6 +26,7 @@ import { checkScope } from './nested-call-checks.ts';
 import { Traces } from './opentelemetry.ts';
 import { allMatches, type FindOptions, prepare, toSearch } from './request-fields.ts';
 import type { SpaceAddress } from './space-address.ts';
+import { TakePromise } from './take-promise.ts';
 
 /**
  * How many more calls to unknown spaces remember their caller. That is expensive, but the first
@@ -81,6 +82,18 @@ export class SpaceCalls {
     }
   }
 
+  /** Like `run`, for a method that takes or claims. The body must pass the promise to `send`. */
+  runTake<Result, Options extends object>(
+    method: Method,
+    options: Options | undefined,
+    checks: Checks<Options>,
+    body: (promise: TakePromise<unknown>) => Promise<Result>,
+  ): Promise<Result> {
+    return TakePromise.of((promise) =>
+      this.run(method, options, checks, () => body(promise as TakePromise<unknown>)),
+    );
+  }
+
   /** Commits a transaction. One without changes only confirms its reads. */
   commit(transaction: TransactionInit, options?: CallOptions): Promise<CommitResponse | undefined> {
     if (!transaction.changes?.length && !transaction.checks?.length && !transaction.place)
@@ -101,10 +114,15 @@ export class SpaceCalls {
     options: CallOptions | undefined,
     read: ReadResponse<Name, Result>,
     waitMs = 0,
+    promise?: TakePromise<unknown>,
   ): Promise<Result> {
     checkBorrowed({ kind: name, value: request } as CallRequestInit);
     const timeoutMs = timeoutOf(options, waitMs);
     const call = new Call({ name, request, space: this.#address, waitMs, timeoutMs }, read);
+    call.take = promise && {
+      promise,
+      again: () => this.send(name, request, options, read, waitMs, promise),
+    };
     return this.#start(call, options?.signal);
   }
 
@@ -114,13 +132,14 @@ export class SpaceCalls {
     template: unknown,
     options: FindOptions | undefined,
     waitMs: number,
+    promise?: TakePromise<unknown>,
   ): Promise<Tuple> {
     const prepared = prepare(template);
     const converter = this.converter(prepared);
     const read: ReadResponse<typeof name, unknown> = ({ found: [stored] }) =>
       stored || waitMs === Number.POSITIVE_INFINITY ? tupleOf(stored, converter) : undefined;
     const request = toSearch(prepared, options);
-    return this.send(name, request, options, read, waitMs) as Promise<Tuple>;
+    return this.send(name, request, options, read, waitMs, promise) as Promise<Tuple>;
   }
 
   /** Reads or takes several tuples. Waits only if the options have `min` or `waitMs`. */
@@ -128,6 +147,7 @@ export class SpaceCalls {
     name: 'read' | 'take',
     template: unknown,
     options: FindOptions | undefined,
+    promise?: TakePromise<unknown>,
   ): Promise<Tuple[]> {
     const { min, limit = name === 'take' ? manyMax : allMatches } = options ?? {};
     const waitMs = options?.waitMs ?? (min === undefined ? 0 : Number.POSITIVE_INFINITY);
@@ -136,7 +156,7 @@ export class SpaceCalls {
     const request = { ...toSearch(prepared, options), limit, min };
     const read: ReadResponse<typeof name, Tuple[]> = ({ found }) =>
       found.map((stored) => tupleOf(stored, this.converter(prepared)) as Tuple);
-    return this.send(name, request, options, read, waitMs);
+    return this.send(name, request, options, read, waitMs, promise);
   }
 
   /** Converts the values of answers to the types of the template. */

@@ -13,6 +13,7 @@ import {
 import type { ReadResponse } from '../calls/call.ts';
 import { prepare, toDuration, toOrder } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
+import type { TakePromise } from '../calls/take-promise.ts';
 import type { Session } from '../engine/session.ts';
 import { type ClaimKey, toVersion } from '../transactions/changes.ts';
 import { tupleOf } from '../tuples/answers.ts';
@@ -27,11 +28,21 @@ export class ClaimCalls {
   }
 
   /** Resolves with undefined if nothing matches in time. */
-  claim(template: unknown, options?: ClaimOptions): Promise<ActiveClaim | undefined> {
-    return this.claimMany(template, { ...options, limit: 1, min: 1 }).then(([claim]) => claim);
+  claim(
+    template: unknown,
+    options: ClaimOptions | undefined,
+    promise: TakePromise<unknown>,
+  ): Promise<ActiveClaim | undefined> {
+    return this.claimMany(template, { ...options, limit: 1, min: 1 }, promise).then(
+      ([claim]) => claim,
+    );
   }
 
-  claimMany(template: unknown, options?: ClaimOptions & ManyOptions): Promise<ActiveClaim[]> {
+  claimMany(
+    template: unknown,
+    options: (ClaimOptions & ManyOptions) | undefined,
+    promise: TakePromise<unknown>,
+  ): Promise<ActiveClaim[]> {
     const { min, limit = manyMax, claimTimeoutMs, stallTimeoutMs } = options ?? {};
     const waitMs = options?.waitMs ?? (min === undefined ? 0 : Number.POSITIVE_INFINITY);
     checkedCount('min', min, [1, limit]);
@@ -58,7 +69,7 @@ export class ClaimCalls {
       if (claims.length > 0) this.calls.host.heartbeatThread.claimed(session.id, stallTimeoutMs);
       return claims;
     };
-    return this.calls.send('take', request, options, read, waitMs);
+    return this.calls.send('take', request, options, read, waitMs, promise);
   }
 
   /** Ends or continues a claim. */

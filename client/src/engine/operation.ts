@@ -250,6 +250,16 @@ export abstract class Operation<Name extends CallName = CallName> {
     return { kind: { kind: 'session', value } };
   }
 
+  /** Whether it is a take that the program may no longer want when its tuples arrive. */
+  get isRaced(): boolean {
+    return false;
+  }
+
+  /** Called when a take has got tuples. If it returns false, they return to the space, and the take fails. */
+  accepts(): boolean {
+    return true;
+  }
+
   /** Reads the answer, and stores the result for `succeed`. If it throws DecodeError, no tuple is acknowledged. */
   abstract read(response: Responses[Name]): void;
 

@@ -115,6 +115,12 @@ export class Outcomes implements SharedCallHost {
       this.fail(operation, cancelError);
       return;
     }
+    if (found.length > 0 && !operation.accepts()) {
+      // K3: without a receipt, the tuples return.
+      operation.mayHaveActed = true;
+      this.giveUp(operation, TupletError.cancelled(undefined));
+      return;
+    }
     const error = read(operation, response);
     // With this error, the server confirms that the take has got no tuple.
     if (operation.effect === 'takes' && error?.reason === 'CANCELLED') {

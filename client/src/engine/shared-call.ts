@@ -21,10 +21,10 @@ export interface SharedCallHost {
   fail(member: Operation, error: TupletError): void;
 }
 
-/** Whether an operation writes or takes a single tuple. */
-export function isSingle({ request: { kind, value } }: Operation): boolean {
+/** Whether an operation writes a single tuple, or takes one that it will surely keep. */
+export function isSingle({ request: { kind, value }, isRaced }: Operation): boolean {
   if (kind === 'write') return value.items?.length === 1;
-  return kind === 'take' && !value.claimOptions && (value.limit ?? 0) <= 1;
+  return kind === 'take' && !value.claimOptions && (value.limit ?? 0) <= 1 && !isRaced;
 }
 
 /** Replaces operations with shared calls where it can. Each takes the place of its first member. */
@@ -179,6 +179,11 @@ class SharedTake extends SharedCall<'take'> {
     const delivered = this.#found.filter((_, at) => this.operations[at]?.isDelivered);
     const unreceived = new Set(this.unreceived);
     return delivered.map(({ tupleId }) => tupleId).filter((id) => unreceived.has(id));
+  }
+
+  /** A member can join a race after it was sent. Only all tuples can return, so each member then takes alone. */
+  override accepts(): boolean {
+    return !this.operations.some(({ isRaced }) => isRaced);
   }
 
   override read({ found }: Responses['take']): void {

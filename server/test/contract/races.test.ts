@@ -1,0 +1,75 @@
+/** A take that loses a `Promise.race` leaves its tuples to other callers. */
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { t as m } from '@tuplet/client';
+import test from 'ava';
+import { shareNodes, startHouse } from './house.ts';
+
+shareNodes();
+
+const tasks = ['task', m.int] as const;
+
+test('the tuples of a take or claim that has lost a race return to the space [4.12]', async (t) => {
+  const { space } = await startHouse(t);
+  const takes: (() => Promise<unknown>)[] = [
+    () => space.take(tasks),
+    () => space.takeIfExists(tasks),
+    () => space.takeMany(tasks),
+    () => space.claim(tasks),
+    () => space.claimMany(tasks),
+  ];
+  for (const [id, take] of takes.entries()) {
+    await space.write(['task', id]);
+    const events = space.notify(tasks, { kinds: ['returned'] });
+    await events.ready;
+    const rivals = [take(), 'timeout'];
+    t.is(await (id % 2 === 0 ? Promise.race(rivals) : Promise.any(rivals)), 'timeout');
+    for await (const _ of events) break;
+    t.deepEqual(await space.takeMany(tasks), [['task', id]]);
+  }
+});
+
+test('a take keeps its tuple if any race is open, or if the program awaits it [4.12]', async (t) => {
+  const { space } = await startHouse(t);
+  const never = new Promise(() => {});
+  const uses: ((take: Promise<unknown>) => Promise<unknown>)[] = [
+    (take) => Promise.race([take, never]),
+    async (take) => await take,
+    async (take) => take,
+    (take) => Promise.all([take]).then(([tuple]) => tuple),
+  ];
+  for (const [id, use] of uses.entries()) {
+    const take = space.take(tasks);
+    await Promise.race([take, 'timeout']);
+    const used = use(take);
+    await space.write(['task', id]);
+    t.deepEqual(await used, ['task', id]);
+  }
+  t.is(await space.count(), 0);
+});
+
+test('a take whose tuple has returned takes again when the program awaits it [4.12]', async (t) => {
+  const { space } = await startHouse(t);
+  const events = space.notify(tasks, { kinds: ['returned'] });
+  await events.ready;
+  const take = space.take(tasks);
+  await Promise.race([take, 'timeout']);
+  await space.write(['task', 1]);
+  for await (const _ of events) break;
+  t.deepEqual(await take, ['task', 1]);
+  t.is(await space.count(), 0);
+});
+
+test('a take that loses a race in a shared call does not harm the others [4.12]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.writeMany([0, 1, 2].map((id) => ['task', id]));
+  await space.take(tasks);
+  const [loser, other] = [space.take(tasks), space.take(tasks)];
+  await nextTurn();
+  const first = await Promise.race([loser, 'timeout']);
+  // On a slow machine, the answer can come within that turn.
+  const [[, one], [, two]] = [
+    await other,
+    first === 'timeout' ? await space.take(tasks) : await loser,
+  ];
+  t.is(one + two, 3);
+});
