@@ -1,5 +1,6 @@
 /** Finds a habit from ORMs: a transaction assigns to a field of a tuple that it has read, and does not put it. */
 import { isDeepStrictEqual } from 'node:util';
+import { errorFor } from '../base/error.ts';
 import { warnOnce } from '../base/warn-once.ts';
 import { firstField, mismatchOf } from '../tuples/named-fields.ts';
 import { mapValues } from '../tuples/value.ts';
@@ -32,17 +33,24 @@ export class LostEdits {
     return this.#copies.has(tuple as Fields);
   }
 
-  /** This is not an error, because the program may have changed the object for its own use. */
-  warn(): void {
+  /** Throws REQUEST_INVALID if the commit would leave out an edit. `result` is what the function has returned. */
+  check(result: unknown, isReadOnly: boolean): void {
     for (const [tuple, copy] of this.#copies) {
       if (mismatchOf(tuple)) continue;
-      const name = Object.keys(tuple).find((each) => !isSame(tuple[each], copy[each]));
-      if (name === undefined) continue;
       const tag = firstField(tuple);
       const copies = this.#built.filter((each) => firstField(each) === tag);
-      if ([...copies, ...this.#updates].some((each) => isSame(each[name], tuple[name]))) continue;
+      const stored = [copy, ...copies, ...this.#updates];
+      // A property that is not a field cannot be meant for the space.
+      const name = Object.keys(Array.isArray(tuple) ? tuple : copy).find(
+        (key) => !stored.some((each) => isSame(each[key], tuple[key])),
+      );
+      if (name === undefined) continue;
       const field = `field ${name} of tag ${JSON.stringify(tag)}`;
-      warnOnce(`a transaction has assigned to ${field}; to store the change, call tx.put`);
+      const message = `the transaction has changed ${field}, but not stored it; call tx.put, or change a copy`;
+      // A query can prepare its result in place, such as by sorting a list.
+      if (isReadOnly && (contains(result, tuple) || contains(result, tuple[name])))
+        warnOnce(message);
+      else throw errorFor('REQUEST_INVALID', message);
     }
   }
 }
@@ -53,6 +61,13 @@ function copyOf<Type>(value: Type): Type {
   if (typeof value !== 'object' || value?.constructor !== Object) return value;
   // The spread keeps the unknown keys that a record carries, or the copy would differ.
   return { ...value, ...mapValues(value as Fields, copyOf) };
+}
+
+/** Whether an object is the result, or in its first levels. */
+function contains(result: unknown, part: unknown, depth = 2): boolean {
+  if (typeof result !== 'object' || result === null || ArrayBuffer.isView(result)) return false;
+  if (result === part) return true;
+  return depth > 0 && Object.values(result).some((each) => contains(each, part, depth - 1));
 }
 
 function isSame(one: unknown, other: unknown): boolean {

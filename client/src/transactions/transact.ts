@@ -147,6 +147,7 @@ function runOnce(
       .run({ target: calls, run }, async () => {
         const result = await body(run);
         for (const check of run.sumChecks) await check;
+        run.lostEdits.check(result, run.changes.length === 0);
         return result;
       })
       .then(
@@ -196,7 +197,6 @@ async function finish(
     throw withCondition(error, run.changes, committer.firstChange, run.conditions);
   });
   for (const claim of run.claims) claim.completedElsewhere();
-  run.lostEdits.warn();
 }
 
 /** Throws the error of a commit, unless the function must run again. */

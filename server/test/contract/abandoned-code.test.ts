@@ -205,18 +205,17 @@ test('a transaction cannot use the steps, waits and ends of a claim [15.11]', as
   t.like(metaOf(await space.read(['order'])), { state: 'claimed', job: { begunSteps: [] } });
 });
 
-test('a transaction warns of a second client, and of a nested edit that it does not put [15.11]', async (t) => {
+test('a transaction warns of a second client, and fails for a nested edit that it does not put [15.11]', async (t) => {
   const { space, sdkClient } = await startHouse(t);
   const other = (await sdkClient()).space(space.name);
   const warnings = warningsOf(t);
   await space.write(['cart', ['tea']]);
-  await space.transact(async (tx) => {
+  const edit = space.transact(async (tx) => {
     (await tx.read(['cart', m.listOf(m.string)]))[1].push('milk');
     await other.count();
   });
-  await space.count();
+  await t.throwsAsync(edit, { message: /changed field 1 of tag "cart"/ });
   t.regex(warnings[0] ?? '', /space.count was called inside a transaction/);
-  t.regex(warnings[1] ?? '', /assigned to field 1 of tag "cart"/);
 });
 
 test('a change outside of a commit causes a warning if it can do harm [15.7, 15.11]', async (t) => {

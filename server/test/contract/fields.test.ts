@@ -1,5 +1,13 @@
 /** Named fields (semantics 2.1, 7.15 to 7.17). */
-import { type Claim, t as m, metaOf, type Space, Timestamp, TupletError } from '@tuplet/client';
+import {
+  type Claim,
+  t as m,
+  metaOf,
+  type Space,
+  Timestamp,
+  type Transaction,
+  TupletError,
+} from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { advanceUntil, type House, startHouse } from './house.ts';
 
@@ -210,21 +218,26 @@ testWithSeats(
 );
 
 testWithSeats(
-  'a transaction that assigns to a field and does not put it warns [15.1]',
+  'a transaction that assigns to a field and does not put it fails [15.1]',
   async (t, { space }, Seat) => {
-    const warnings: string[] = [];
-    process.on('warning', ({ message }) => message.includes('assigned') && warnings.push(message));
-    await space.transact(async (tx) => {
-      const stored = await tx.get(Seat, 1);
-      if (stored) tx.put(Object.assign(stored, { price: 1 }));
-    });
-    await space.transact(
-      async (tx) => void Object.assign((await tx.get(Seat, 1)) ?? {}, { state: 'sold' }),
+    const edit = (values: object, rest: (tx: Transaction, seat: never) => unknown) =>
+      space.transact(async (tx) =>
+        rest(tx, Object.assign((await tx.get(Seat, 1)) ?? {}, values) as never),
+      );
+    const lost = { message: /changed field state of tag "seat", but not stored it; call tx.put/ };
+    await edit({ price: 1 }, (tx, seat) => tx.put(seat));
+    await t.throwsAsync(
+      edit({ state: 'sold' }, () => true),
+      lost,
     );
+    await t.throwsAsync(
+      edit({ state: 'sold' }, (tx, seat) => [tx.write(['ticket']), seat]),
+      lost,
+    );
+    t.is(await space.count(['ticket']), 0);
+    t.like(await edit({ state: 'shown' }, (_, seat) => ({ seat })), { seat: { state: 'shown' } });
+    await edit({ label: 'A1' }, (tx) => tx.write(['ticket']));
     t.like(await space.get(Seat, 1), { price: 1, state: 'free' });
-    t.deepEqual(warnings, [
-      'a transaction has assigned to field state of tag "seat"; to store the change, call tx.put',
-    ]);
   },
 );
 
