@@ -33,7 +33,7 @@
 
   <properties>
     <!-- The version of all modules. -->
-    <revision>1.0.0-rc.2</revision>
+    <revision>1.0.0-SNAPSHOT</revision>
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <!-- Two builds of the same sources have the same bytes. -->

@@ -2,7 +2,7 @@ apiVersion: v2
 name: tuplet
 description: Tuplet, a durable tuple space
 type: application
-version: 1.0.0-rc.2
-appVersion: 1.0.0-rc.2
+version: 1.0.0-dev
+appVersion: 1.0.0-dev
 kubeVersion: ">=1.27.0-0"
 keywords: [tuple space, job queue, coordination]

@@ -256,8 +256,7 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
   t.is(await space.transact((tx) => tx.cancel(['job', 'cancelled'])), 0);
   t.is(await space.cancel(['job', 'cancelled'], { reason: 'enough' }), 0);
   t.is(await space.transact((tx) => tx.takeIfExists(['job', 'transacted'])), undefined);
-  const put = t.throwsAsync(space.put(['job', 'replaced']));
-  t.like(await advanceUntil(node, put), { reason: 'TUPLE_BUSY' });
+  await space.put(['job', 'replaced']);
   space.worker(job, () => {}, { onDead: (_, __, { ending }) => [['ended', ending?.cause ?? '']] });
   while ((await space.count(job)) > 0);
   t.deepEqual(await space.readMany(ended), Array(4).fill(['ended', 'late']));

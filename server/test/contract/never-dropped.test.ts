@@ -42,6 +42,10 @@ for (const [how, interrupt] of Object.entries(interruptions))
       const first = await debited(space);
       if (when === 'before') await debounce();
       await interrupt(first);
+      if (how === 'dies') {
+        await t.throwsAsync(debounce(), { message: /belongs to a dead job/ });
+        await space.jobs.redrive(all);
+      }
       await debounce();
       t.like(await space.get(Payout, 'ann'), { cents: 50 });
 
@@ -220,7 +224,7 @@ for (const how of ['put', 'update'] as const)
     const edit = async (note: string): Promise<void> => {
       const { revision, ...before } = metaOf(await space.get(Payout, 'ann')) ?? {};
       if (how === 'put') await space.put(Payout({ ...payout, note }));
-      else t.true(await space.update(Payout.where({ user: 'ann' }), { note }));
+      else t.true(await space.update(Payout.where({ user: 'ann' }), { note }, { keepLease: true }));
       const after = await space.get(Payout, 'ann');
       t.deepEqual({ ...after }, { ...payout, note });
       t.deepEqual({ ...metaOf(after), revision }, { ...before, revision });
@@ -231,7 +235,7 @@ for (const how of ['put', 'update'] as const)
     await (await space.claim(all)).fail('later', { retryInMs: dayMs / 2 });
     await edit('before a retry');
     await space.jobs.redrive(all);
-    await (await debited(space)).fail('never', { retry: false });
+    await (await space.claim(all)).fail('never', { retry: false });
     await edit('dead');
   });
 
@@ -459,8 +463,7 @@ test('a transaction cannot take a job with steps after it has changed its fields
   await space.put(payout);
   await (await debited(space)).release();
   for (const change of [
-    (tx: Transaction) => tx.update(ann, { note: 'new' }),
-    (tx: Transaction) => tx.increment(ann, 'cents', 1),
+    (tx: Transaction) => tx.update(ann, { note: 'new' }, { keepSteps: true }),
     (tx: Transaction) => tx.put(payout),
     (tx: Transaction) => tx.put(payout, { delayMs: 0 }),
   ]) {

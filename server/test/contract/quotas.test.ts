@@ -105,7 +105,7 @@ test('results cannot exceed twice the quota of bytes, and puts not the quota [10
   for (let job = 1; job <= 4; job += 1)
     await (await space.claim(['job', job])).complete([['done', large]]);
   const told =
-    /has \d+ bytes, and \d+ more would exceed its quota of 2000 and the reserve for this job; take tuples, or/;
+    /has \d+ bytes, and \d+ more would exceed its quota of 2000 and the reserve of the same size; take tuples, or/;
   const claim = await space.claim(['job', 5]);
   await isFull(t, claim.complete([['done', large]]), told);
   await isFull(t, space.put(['job', 6, large]), /would exceed its quota of 2000/);

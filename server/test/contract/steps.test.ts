@@ -39,6 +39,7 @@ test('saved progress is the new content of the tuple, and the claim continues [1
   t.is(next.crashes, 1);
   await t.throwsAsync(save(claim, 4), { message: /the claim has ended/ });
   t.true(claim.isLost);
+  t.true(next.steps.has('page 2') && next.steps.has('page 3'));
   await save(next, 5);
   await next.complete([['done']]);
   t.is(await space.count(job, { states: ['ready', 'claimed', 'delayed'] }), 0);

@@ -5,6 +5,7 @@
 
 import { encodeTuple, encodeValue, fieldPaths } from '@tuplet/proto';
 import * as fc from 'fast-check';
+import { dataFormat } from '../../../base/format-error.ts';
 import {
   idIn,
   type LogIndex,
@@ -132,7 +133,9 @@ const makers: readonly Make[] = [
   }),
   (_m, c): Command => ({ kind: 'forget-session', session: pick(testSessions, c.a) }),
   (_m, c): Command =>
-    c.b % 4 === 0 ? { kind: 'drop-space', space: pick(testSpaces, c.a) } : { kind: 'lead' },
+    c.b % 4 === 0
+      ? { kind: 'drop-space', space: pick(testSpaces, c.a) }
+      : { kind: 'lead', format: dataFormat },
 ];
 
 /** These work on a few records in one space, so that a job gets steps, is debounced, expires and is ended. */
