@@ -60,7 +60,7 @@ for (const stepChanges of [{ added: ['check'] }, { added: ['*'] }, { removed: ['
     t.is(await (await space.claim(job, { stepChanges })).step('check', () => 1), 1);
   });
 
-test('stepChanges that contradict themselves are refused', async (t) => {
+test('stepChanges that contradict themselves are refused [5.34]', async (t) => {
   const { space } = await startHouse(t);
   for (const stepChanges of [{ renamed: { a: 'b', b: 'c' } }, { added: 'a' }, { rename: {} }])
     await t.throwsAsync(space.claim(job, { stepChanges } as ClaimOptions), {

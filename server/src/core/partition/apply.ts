@@ -31,12 +31,12 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { Result, StoredTuple } from '../../schema/gen/results.ts';
 import { rejected } from '../../schema/rejections.ts';
+import { addCount } from './change-counts.ts';
 import { callWork } from './entry-work.ts';
 import { applyDefine } from './grid/apply-definition.ts';
 import { writeBlocker } from './grid/key-checks.ts';
 import { resolve, writeSuccessor } from './jobs/apply-effects.ts';
 import { cancelOrDelete, changeJobs } from './jobs/cancel.ts';
-import { addCount } from './jobs/change-counts.ts';
 import { handedTuple } from './jobs/describe-tuples.ts';
 import {
   admitsTake,

@@ -10,8 +10,8 @@ import { callKey, type RouterId, type SpaceId, type TupleId } from '../../../bas
 import type { Answer, Sweep as SweepMessage } from '../../../schema/gen/coordination.ts';
 import type { Intent } from '../../../schema/gen/log.ts';
 import { namesTupleState } from '../../../schema/gen/results.ts';
+import { totalsOf } from '../../partition/change-counts.ts';
 import { firstJobs, isSelectable } from '../../partition/jobs/cancel.ts';
-import { totalsOf } from '../../partition/jobs/change-counts.ts';
 import { noRow, type Row, stateNumbers } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import {

@@ -2,9 +2,9 @@
  * Stores how many jobs each entry of a ChangeJobs call has changed, among the results of requests. A retry finds these
  * jobs already changed, and must still count them (semantics 5.29).
  */
-import type { PartitionId } from '../../../base/ids.ts';
-import type { RequestOperation } from '../../../schema/gen/log.ts';
-import type { SplitParts } from '../splits/split-parts.ts';
+import type { PartitionId } from '../../base/ids.ts';
+import type { RequestOperation } from '../../schema/gen/log.ts';
+import type { SplitParts } from './splits/split-parts.ts';
 
 export function addCount(state: SplitParts, request: RequestOperation, count: number): void {
   const { length } = countsOf(state, request, state.partition);
