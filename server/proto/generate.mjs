@@ -10,7 +10,7 @@
  *
  * node server/proto/generate.mjs           writes src/schema/gen, which is not in git. Each build runs this
  * node server/proto/generate.mjs --next    writes the messages of a later version, for tests
- * node server/proto/generate.mjs --release also remembers the messages of a new version (released.mjs)
+ * node server/proto/generate.mjs --release also remembers the messages, if the version is final (released.mjs)
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -553,7 +553,8 @@ ${importsOf(text, others)}`;
 }
 
 const internal = load(import.meta.dirname, internalProtos);
-if (process.argv.includes('--release')) writeReleased(internal, levelMax);
+const { version } = JSON.parse(readFileSync(join(server, '../package.json'), 'utf8'));
+if (process.argv.includes('--release') && !version.includes('-')) writeReleased(internal, levelMax);
 const problems = problemsOf(internal, levelMax);
 if (problems.length > 0) {
   process.stderr.write(`${problems.join('\n')}\n`);

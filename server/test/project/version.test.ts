@@ -45,12 +45,13 @@ test('one command sets the version everywhere, and only its tag can be released'
   t.regex(run(root, '--check', 'v9.10.0').stderr, /has changes after 9.10.0/);
 });
 
-test('a development version and release candidates precede their release', (t) => {
+test('development versions and release candidates precede their release', (t) => {
   const root = checkout(t);
   const read = (file: string): string => readFileSync(join(root, file), 'utf8');
   for (const [version, python, maven] of [
     ['10.0.0-dev', '10.0.0.dev0', '10.0.0-SNAPSHOT'],
     ['10.0.0-rc.1', '10.0.0rc1', '10.0.0-rc.1'],
+    ['10.0.0-dev', '10.0.0.dev0', '10.0.0-SNAPSHOT'],
     ['10.0.0', '10.0.0', '10.0.0'],
   ] as const) {
     t.is(run(root, version).stderr, '');

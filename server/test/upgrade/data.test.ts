@@ -1,23 +1,51 @@
-/** Starts this version on the data folder of each released one. */
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+/** Starts this version on the data folders and backups of released ones. */
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, t as m } from '@tuplet/client';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
+import { dataFormat } from '../../src/base/format-error.ts';
 import { ServerProcess } from '../process/server-process.ts';
 import { contentsOf } from './contents.ts';
 import { releasedFolder, unpack } from './releases.ts';
 
-for (const version of readdirSync(releasedFolder))
-  test(`the data of version ${version} is intact, and its waiting job continues`, async (t) => {
-    const folder = mkdtempSync(join(tmpdir(), 'tuplet-released-'));
-    unpack(join(releasedFolder, version, 'data'), folder);
-    const server = await ServerProcess.start({ folder, arguments: ['--ignore-long-outage'] });
-    t.teardown(() => rmSync(folder, { recursive: true }));
+const versions = readdirSync(releasedFolder);
+
+function unpacked(t: ExecutionContext, version: string, part: string): string {
+  const folder = mkdtempSync(join(tmpdir(), 'tuplet-released-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  unpack(join(releasedFolder, version, part), folder);
+  return folder;
+}
+
+function savedContents(version: string): string[] {
+  return readFileSync(join(releasedFolder, version, 'contents.txt'), 'utf8')
+    .trimEnd()
+    .split('\n');
+}
+
+for (const version of versions.filter((each) => existsSync(join(releasedFolder, each, 'backup'))))
+  test(`the backup of version ${version} is restored whole`, async (t) => {
+    const backup = unpacked(t, version, 'backup');
+    const server = await ServerProcess.start({ arguments: ['--restore', backup] });
     t.teardown(() => server.dispose());
     await using client = await connect(`tuplet://${server.address}`);
-    const saved = readFileSync(join(releasedFolder, version, 'contents.txt'), 'utf8');
-    t.deepEqual(await contentsOf(client), saved.trimEnd().split('\n'));
+    // A restored job is ready until its worker begins the wait again.
+    const expected = savedContents(version).map((line) =>
+      line.replace("state: 'waiting'", "state: 'ready'"),
+    );
+    t.deepEqual(await contentsOf(client), expected);
+  });
+
+for (const version of versions)
+  test(`the data of version ${version} is intact, and its waiting job continues`, async (t) => {
+    const folder = unpacked(t, version, 'data');
+    const server = await ServerProcess.start({ folder, arguments: ['--ignore-long-outage'] });
+    t.teardown(() => server.dispose());
+    await using client = await connect(`tuplet://${server.address}`);
+    t.deepEqual(await contentsOf(client), savedContents(version));
+    const identity = readFileSync(join(folder, 'log/identity'));
+    t.is(identity.readUInt32LE(4), dataFormat, 'the old version must refuse the folder');
 
     const jobs = client.space('jobs');
     await using _worker = jobs.worker(['job', 'unapproved'], async (_, claim) => {
