@@ -26,6 +26,11 @@ jobs:
           toolchain: "1.100"
       - run: .ci/install
       - run: npm run suite long
+      - if: always()
+        uses: actions/upload-artifact@v6
+        with:
+          name: mutants
+          path: build/mutants.md
 
   # A job can run for only six hours, so this is not part of the suite.
   soak:

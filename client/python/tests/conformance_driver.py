@@ -17,7 +17,7 @@ import tuplet.testing
 # These arguments have the same names in the SDK, in snake case and in seconds.
 OPTIONS = """sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs retry
     concurrency maxCrashes deadlineMs batch batchWaitMs offlineTimeoutMs retryInMs limit
-    spread min maxDelayMs orderBy descending cursor wait stepChanges keepSteps keepLease""".split()
+    spread min maxDelayMs orderBy descending cursor wait stepChanges keepLease""".split()
 
 # What each command has created, and its task.
 objects, tasks = {}, {}
@@ -212,7 +212,7 @@ OPERATIONS = {
     "tx.writeMany": change(lambda c, tx: tx.write_many(c.tuples)),
     "tx.put": change(lambda c, tx: tx.put(c.tuple, **c.options)),
     "tx.delete": change(lambda c, tx: tx.delete(c.tag, c.key)),
-    "tx.update": change(lambda c, tx: tx.update(c.template, {c.field: c.value}, **c.options)),
+    "tx.update": change(lambda c, tx: tx.update(c.template, {c.field: c.value})),
     "tx.cancel": lambda c, tx: tx.cancel(c.template, reason=c.reason),
     "tx.increment": change(lambda c, tx: tx.increment(c.template, c.field, c.delta, **c.options)),
     "tx.complete": change(lambda c, tx: tx.complete(objects[c.claim])),

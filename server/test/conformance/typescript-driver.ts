@@ -69,7 +69,7 @@ interface Created {
 const optionNames =
   `sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs
   concurrency maxCrashes deadlineMs batchWaitMs offlineTimeoutMs retryInMs retry limit
-  spread min maxDelayMs orderBy descending cursor wait`.split(/\s+/);
+  spread min maxDelayMs orderBy descending cursor wait stepChanges keepLease`.split(/\s+/);
 
 const objects = new Map<number | undefined, Partial<Created>>();
 /** The commands of each run. */
@@ -138,7 +138,8 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   get: (c, { space }) => space.get(c.tag, c.key),
   getMany: (c, { space }) => space.getMany(c.tag, c.keys),
   delete: (c, { space }) => (c.tag ? space.delete(c.tag, c.key) : space.delete(target(c))),
-  update: (c, { space }) => space.update(toTemplate(c.template), { [c.field]: c.value as string }),
+  update: (c, { space }) =>
+    space.update(toTemplate(c.template), { [c.field]: c.value as string }, options(c)),
   increment: (c, { space }) =>
     space.increment(toTemplate(c.template), c.field, c.delta, {
       ...options(c),
@@ -223,6 +224,7 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   'claim.step': (c, { claim }) =>
     claim.step(c.name, (key) => serve<string>({ event: 'step', of: c.id, key }, [claim])),
   'claim.sleep': (c, { claim }) => claim.sleep(c.name, until(c) ?? c.ms),
+  'claim.snooze': (c, { claim }) => claim.snooze(c.ms),
   'claim.waitFor': (c, { claim }) =>
     claim.waitFor(c.name, toTemplate(c.template), until(c) ?? options(c)),
   pause: (c) => pause(c.ms),

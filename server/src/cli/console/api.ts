@@ -268,8 +268,10 @@ export interface ShownSchedule {
   readonly name: string;
   readonly when: string;
   readonly tuple: string;
-  /** In Unix ms. Undefined if the schedule is paused. */
+  /** In Unix ms. Undefined if the schedule is paused or has stopped. */
   readonly nextMs: number | undefined;
+  /** Why it has stopped. */
+  readonly error: string | undefined;
 }
 
 /** Why a job does not run. */

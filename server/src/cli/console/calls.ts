@@ -157,11 +157,12 @@ function scheduleCalls(client: Client): Pick<ConsoleCalls, 'schedules' | 'change
   return {
     async schedules({ space }) {
       const found = await client.space(space).schedules.list();
-      return found.map(({ name, when, timeZone, tuple, next }) => ({
+      return found.map(({ name, when, timeZone, tuple, next, error }) => ({
         name,
         when: typeof when === 'string' ? `${when} (${timeZone})` : whenText(when),
         tuple: shortened(formatTuple(tuple as Writable[]), listedLength),
         nextMs: next?.toMilliseconds(),
+        error,
       }));
     },
     async changeSchedule({ space: name, name: wanted, action }) {

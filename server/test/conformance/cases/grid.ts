@@ -136,6 +136,14 @@ export const gridFeatures: Features = {
       await f.expect([['user', 'ann', 2, 'oslo']], 'delayed');
     },
 
+    async '`update` of a record with a lease must say what happens to the lease'(t, f) {
+      const client = await connectWithUsers(f);
+      await f.space.write(['user', 'ann', 1], { leaseMs: 600_000 });
+      const change = { template: ['user', 'ann', '?'], field: 2, value: 2 };
+      t.is(await client.reject('update', change), 'UPDATE_AMBIGUOUS');
+      t.true(await client.call('update', { ...change, keepLease: true }));
+    },
+
     async 'a write fails with KEY_EXISTS'(t, f) {
       const client = await connectWithUsers(f);
       await client.call('write', { tuple: ['user', 'ann', 1] });

@@ -32,9 +32,32 @@ export const workflowFeatures: Features = {
       await run.reject('claim.step', charge);
       await f.expect([job], 'dead');
     },
+
+    async 'a step that `stepChanges` has renamed keeps its result'(t, f) {
+      await f.space.write(job);
+      const claim = await f.space.claim(job);
+      await claim.step('pay', () => 'paid');
+      await claim.release();
+      const client = await f.connect();
+      const stepChanges = { renamed: { pay: 'charge' } };
+      const worker = await client.create('worker', { template, stepChanges });
+      const run = await worker.run();
+      t.is(await run.call('claim.step', charge), 'paid');
+      await f.finishOnlyRun(worker, run);
+    },
   },
 
   waits: {
+    async '`claim.snooze` runs the job again, without a failure'(t, f) {
+      const { worker, run } = await f.startJob();
+      run.send('claim.snooze', { ms: 1 });
+      (await worker.run()).send('claim.snooze', { ms: 1 });
+      const third = await worker.run();
+      t.deepEqual(third.failures, { errors: 0, crashes: 0 });
+      third.return([done]);
+      await f.expect([done]);
+    },
+
     async '`claim.sleep` continues the job later, without a failure'(t, f) {
       const { worker, run } = await f.startJob();
       const nap = { name: 'nap', ms: 1_500 };

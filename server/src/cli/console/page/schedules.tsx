@@ -61,13 +61,13 @@ export function Schedules({
               </tr>
             </thead>
             <tbody>
-              {answer.map(({ name, when, tuple, nextMs }) => (
+              {answer.map(({ name, when, tuple, nextMs, error: why }) => (
                 <tr key={name}>
                   <th scope="row">
                     <bdi>{name}</bdi>
                   </th>
                   <td data-label="next run">
-                    {nextMs === undefined ? 'paused' : <Time ms={nextMs} />}
+                    {nextMs === undefined ? pauseText(why) : <Time ms={nextMs} />}
                   </td>
                   {!sample.isReadOnly && (
                     <td class="buttons">
@@ -96,6 +96,10 @@ export function Schedules({
       )}
     </>
   );
+}
+
+function pauseText(error: string | undefined): string {
+  return error === undefined ? 'paused' : `stopped: ${error}`;
 }
 
 /** Follows the job that a schedule has just written. */

@@ -13,12 +13,14 @@ import dev.tuplet.Handler;
 import dev.tuplet.Match;
 import dev.tuplet.Reads;
 import dev.tuplet.Space;
+import dev.tuplet.StepChanges;
 import dev.tuplet.Template;
 import dev.tuplet.TestServer;
 import dev.tuplet.Transaction;
 import dev.tuplet.Tuple;
 import dev.tuplet.TupletClient;
 import dev.tuplet.TupletException;
+import dev.tuplet.UpdateOptions;
 import dev.tuplet.Worker;
 import dev.tuplet.WorkerOptions;
 import dev.tuplet.Write;
@@ -254,7 +256,12 @@ public final class Driver {
       case "definitions" -> space.definitions().stream().map(Driver::describe).toList();
       case "delete" ->
           c.has("tag") ? space.delete(c.get("tag"), c.get("key")) : space.delete(c.template());
-      case "update" -> space.update(c.template(), c.text("field"), c.get("value"));
+      case "update" -> {
+        var options = UpdateOptions.defaults();
+        var values = Map.of(c.text("field"), c.get("value"));
+        yield space.update(
+            c.template(), values, c.has("keepLease") ? options.keepLease() : options);
+      }
       case "increment" -> {
         var field = c.text("field");
         long delta = c.number("delta");
@@ -405,6 +412,7 @@ public final class Driver {
         if (c.has("until")) claim.sleepUntil(name, Instant.ofEpochMilli(c.number("until")));
         else claim.sleep(name, c.time("ms"));
       }
+      case "claim.snooze" -> claim.snooze(c.time("ms"));
       case "claim.transact" -> {
         return claim.transact(name, Object.class, transaction(c));
       }
@@ -452,6 +460,12 @@ public final class Driver {
     if (c.has("batch")) options = options.batch((int) c.number("batch"));
     if (c.has("batchWaitMs")) options = options.batchWait(c.time("batchWaitMs"));
     if (c.has("offlineTimeoutMs")) options = options.offlineTimeout(c.time("offlineTimeoutMs"));
+    if (c.get("stepChanges") instanceof Map<?, ?> changes) {
+      var renamed = ((Map<?, ?>) changes.get("renamed")).entrySet().iterator().next();
+      options =
+          options.stepChanges(
+              StepChanges.none().renamed((String) renamed.getKey(), (String) renamed.getValue()));
+    }
     return options.onFailure(
         (error, claim) -> print("event", "failure", "of", c.get("id"), "message", "" + error));
   }
