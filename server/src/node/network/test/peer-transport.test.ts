@@ -49,7 +49,6 @@ function write(call: number): ToLeader {
     trace: undefined,
     original: undefined,
     counter: undefined,
-    depth: undefined,
   };
   const tuples = [{ slot: 1 as Slot, bytes: encodeTuple(['job', call]), ...rest }];
   const change = {

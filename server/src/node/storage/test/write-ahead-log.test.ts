@@ -456,7 +456,7 @@ test("a log of another format is rejected with the format's number", async (t) =
   await world.time.until(file.write(0, identity));
   await t.throwsAsync(world.open(), {
     name: 'FormatError',
-    message: /^log\/identity: the log has format 1, this version reads format \d+; /,
+    message: /^log\/identity: the log has format 1, this version reads formats \d+ to \d+; /,
   });
 });
 
