@@ -249,15 +249,30 @@ test('sum, min and max leave out what has no value, and whole sums are exact [3.
     [await space.sum(all, 1), await space.min(all, 1), await space.max(all, 1)],
     [2n ** 60n + 19_997n, -3, 2n ** 60n],
   );
-  await space.writeMany([
-    ['a', 0.5],
-    ['a', 'text'],
-  ]);
-  t.deepEqual(
-    [await space.sum(['a', m.rest], 1), await space.max(['a', m.rest], 1)],
-    [20_000.5, 'text'],
-  );
+  await space.write(['a', 0.5]);
+  t.is(await space.sum(['a', m.rest], 1), 20_000.5);
+  await space.write(['a', 'text']);
+  await t.throwsAsync(space.sum(['a', m.rest], 1), {
+    message: /field 1 of a match is not a number/,
+  });
+  t.is(await space.max(['a', m.rest], 1), 'text');
   t.is(await space.max(all, 2), undefined);
+});
+
+test('a sum over text, or over a key that no partition has, fails [3.41]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.writeMany([...'abcdef'].map((tag) => [tag, '19.99', { note: '' }, null]));
+  await space.write(['c', 5, { cents: 1_999 }]);
+  const all = [m.rest] as const;
+  const mismatch = (message: RegExp) => ({ code: 'INVALID_ARGUMENT', message });
+  for (const sum of [
+    (field: string) => space.sum(all, field),
+    (field: string) => space.transact((tx) => tx.sum(all, field)),
+  ]) {
+    await t.throwsAsync(sum('1'), mismatch(/not a number; store amounts as numbers/));
+    await t.throwsAsync(sum('2.cent'), mismatch(/no match has field 2.cent; correct the path/));
+    t.deepEqual([await sum('2.cents'), await sum('3.cents')], [1_999, 0]);
+  }
 });
 
 test('indexes build themselves for records, sets of values, ranges and prefixes [3.42]', async (t) => {

@@ -118,6 +118,14 @@ export class Judge {
     return sum;
   }
 
+  /** False if a match has another value than a number or null, or if none has the keys of the path. */
+  canSum(where: Condition, path: Path): boolean {
+    const exists = (at: Path, condition: string): boolean =>
+      this.#select('key', at, `${where('n')} AND field.kind ${condition} LIMIT 1`).length > 0;
+    if (exists(path, `NOT IN (${kinds.null}, ${kinds.number})`)) return false;
+    return exists(path, 'NOT NULL') || !exists(path.slice(0, 1), `> ${kinds.null}`);
+  }
+
   /** Whether no tuple has a list or a record at this path. The judge cannot sort those. */
   canSort(path: Path): boolean {
     return this.#select('key', path, `field.kind >= ${kinds.list} LIMIT 1`).length === 0;

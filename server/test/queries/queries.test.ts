@@ -123,6 +123,10 @@ async function checkQuery(
       t.is(await space.count(template), keys.length, query);
       break;
     case 'sum': {
+      if (!judge.canSum(where, path)) {
+        await t.throwsAsync(space.sum(template, field), { code: 'INVALID_ARGUMENT' }, query);
+        break;
+      }
       const [sum, expected] = [Number(await space.sum(template, field)), judge.sum(where, path)];
       // Fractions are rounded at each addition.
       t.true(Math.abs(sum - expected) < 1e-5, `${sum} is not ${expected}: ${query}`);

@@ -7,7 +7,12 @@ import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
 import { comparePositions } from '../../partition/store/field-order.ts';
-import { numberIn, numberInScanned } from '../../partition/store/numbers.ts';
+import {
+  type NoNumber,
+  noNumbers,
+  summandIn,
+  summandInScanned,
+} from '../../partition/store/numbers.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import { rowBytes, skippedRowBytes } from './comparison-costs.ts';
 import { FirstMatches } from './first-matches.ts';
@@ -68,6 +73,8 @@ export class Search implements SlicedSearch {
   #found = new Uint8Array(0);
   /** For each match, its number in the field `summed`. A sum could not forget one without rounding errors. */
   #numbers = new Float64Array(0);
+  /** For each match without a number: its place in `noNumbers`, from 1. */
+  #lacks = new Uint8Array(0);
   readonly #largeNumbers = new Map<Row, bigint>();
   /** Number of matches. */
   count = 0;
@@ -136,16 +143,26 @@ export class Search implements SlicedSearch {
   sum(added: readonly Uint8Array[] = []): PartialSum {
     const { summed } = this.#query;
     const sum = new ExactSum();
+    const met = new Set<NoNumber | undefined>();
+    const add = (summand: number | bigint | NoNumber = 0): void => {
+      met.add(typeof summand === 'string' ? summand : undefined);
+      if (typeof summand !== 'string') sum.add(summand);
+    };
     for (const tuple of added)
-      sum.add(
-        (summed && numberInScanned(tuple, offsets.scan(tuple), summed, this.#comparisons)) ?? 0,
-      );
-    for (const row of this.#rows ?? []) sum.add(this.#numberIn(row));
+      add(summed && summandInScanned(tuple, offsets.scan(tuple), summed, this.#comparisons));
+    for (const row of this.#rows ?? []) add(this.#numberIn(row));
     const found = this.#found;
-    for (let row = 0; row < found.length; row += 1)
-      if (found[row] === 1) sum.add(this.#numbers[row] ?? 0);
+    for (let row = 0; row < found.length; row += 1) {
+      const lack = this.#lacks[row] ?? 0;
+      if (found[row] === 1) add(lack > 0 ? noNumbers[lack - 1] : this.#numbers[row]);
+    }
     for (const [row, number] of this.#largeNumbers) if (found[row] === 1) sum.add(number);
-    return sum.part;
+    return {
+      ...sum.part,
+      ...(met.has('other') && { hasOther: true }),
+      ...((met.has(undefined) || met.has('null')) && { hasPath: true }),
+      ...(met.has('lacks-key') && { lacksPath: true }),
+    };
   }
 
   /**
@@ -381,9 +398,9 @@ export class Search implements SlicedSearch {
       .map(({ row }) => row);
   }
 
-  #numberIn(row: Row): number | bigint {
+  #numberIn(row: Row): number | bigint | NoNumber {
     const { summed } = this.#query;
-    return (summed && numberIn(this.#state.tuples, row, summed)) ?? 0;
+    return (summed && summandIn(this.#state.tuples, row, summed)) ?? 0;
   }
 
   /** A lease can end without a change of its tuple. */
@@ -403,6 +420,7 @@ export class Search implements SlicedSearch {
     if (to === 1 && this.#query.summed !== undefined) {
       const number = this.#numberIn(row);
       this.#numbers[row] = typeof number === 'number' ? number : 0;
+      this.#lacks[row] = typeof number === 'string' ? noNumbers.indexOf(number) + 1 : 0;
       if (typeof number === 'bigint') this.#largeNumbers.set(row, number);
       else this.#largeNumbers.delete(row);
     }
@@ -414,10 +432,12 @@ export class Search implements SlicedSearch {
 
   #grow(): void {
     const { rowCount } = this.#state.tuples.rows;
-    const [found, numbers] = [this.#found, this.#numbers];
+    const [found, numbers, lacks] = [this.#found, this.#numbers, this.#lacks];
     this.#found = new Uint8Array(rowCount);
     this.#found.set(found);
     this.#numbers = new Float64Array(this.#query.summed === undefined ? 0 : rowCount);
     this.#numbers.set(numbers);
+    this.#lacks = new Uint8Array(this.#numbers.length);
+    this.#lacks.set(lacks);
   }
 }

@@ -20,18 +20,36 @@ export function numberIn(
   row: Row,
   path: FieldPath,
 ): number | bigint | undefined {
-  return numberInScanned(tuples.scanWith(row, [path], offsets), offsets, path, tuples.comparisons);
+  const summand = summandIn(tuples, row, path);
+  return typeof summand === 'string' ? undefined : summand;
 }
 
-export function numberInScanned(
+/** Why a tuple has no number at a path. `absent`: the field in which the path begins is null or missing. */
+export const noNumbers = ['absent', 'null', 'lacks-key', 'other'] as const;
+export type NoNumber = (typeof noNumbers)[number];
+
+/** Like `numberIn`, but says why there is none. */
+export function summandIn(
+  tuples: TupleStore,
+  row: Row,
+  path: FieldPath,
+): number | bigint | NoNumber {
+  return summandInScanned(tuples.scanWith(row, [path], offsets), offsets, path, tuples.comparisons);
+}
+
+export function summandInScanned(
   bytes: Uint8Array,
   scanned: FieldOffsets,
   path: FieldPath,
   meter: Meter,
-): number | bigint | undefined {
-  if (!locate(path, bytes, scanned, meter)) return undefined;
+): number | bigint | NoNumber {
+  if (!locate(path, bytes, scanned, meter))
+    return path.field < scanned.arity && bytes[scanned.start(path.field)] !== StoredTag.NULL
+      ? 'lacks-key'
+      : 'absent';
   const kind = bytes[located.start];
+  if (kind === StoredTag.NULL) return 'null';
   return kind === StoredTag.INT || kind === StoredTag.FLOAT
     ? numberAt(bytes, located.start)
-    : undefined;
+    : 'other';
 }

@@ -2,6 +2,7 @@
 import { encodeValue } from '@tuplet/proto';
 import { ExactSum } from '../../../../base/exact-sum.ts';
 import type { CallId, PartitionId } from '../../../../base/ids.ts';
+import { invalid } from '../../../../schema/failure.ts';
 import type { Count, FromLeader, ToLeader } from '../../../../schema/gen/coordination.ts';
 import type { CallPorts } from '../context/call.ts';
 import type { Answer, PartitionSearch } from '../context/request.ts';
@@ -17,6 +18,9 @@ export class CountCall extends SearchCall {
   readonly #searches: PartitionSearch[] = [];
   #count = 0;
   readonly #sum = new ExactSum();
+  #hasOther = false;
+  #hasPath = false;
+  #lacksPath = false;
 
   constructor(
     ports: CallPorts,
@@ -44,10 +48,27 @@ export class CountCall extends SearchCall {
     this.#count += count;
     if (sum !== undefined) {
       this.#sum.addPart(sum);
-      return { kind: 'aggregated', value: encodeValue(this.#sum.value) };
+      this.#hasOther ||= sum.hasOther === true;
+      this.#hasPath ||= sum.hasPath === true;
+      this.#lacksPath ||= sum.lacksPath === true;
+      return this.#sumAnswer();
     }
     if (this.#request.explains !== true) return { kind: 'counted', count: this.#count };
     if (plan !== undefined) this.#searches.push({ partition, matches: count, ...plan });
     return { kind: 'counted', count: this.#count, searches: this.#searches };
+  }
+
+  /** Semantics 3.41: a sum that left out these matches would look right. */
+  #sumAnswer(): Answer {
+    const field = `field ${this.#request.summed?.text}`;
+    if (this.#hasOther) {
+      const message = `${field} of a match is not a number; store amounts as numbers, such as cents, or narrow the template`;
+      return invalid('FIELD_MISMATCH', 'field', message);
+    }
+    if (this.#lacksPath && !this.#hasPath) {
+      const message = `no match has ${field}; correct the path, or store null where a record has no value`;
+      return invalid('FIELD_MISMATCH', 'field', message);
+    }
+    return { kind: 'aggregated', value: encodeValue(this.#sum.value) };
   }
 }
