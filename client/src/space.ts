@@ -40,7 +40,7 @@ import {
   writeManyChecks,
 } from './base/options.ts';
 import { required } from './calls/answer-fields.ts';
-import { checkNotOwnJob, checkScope } from './calls/nested-call-checks.ts';
+import { checkScope } from './calls/nested-call-checks.ts';
 import {
   checkTuples,
   keyBytes,
@@ -72,7 +72,7 @@ import {
   pageChecks,
   readPage,
 } from './grid/queries.ts';
-import { cancelOrDelete, SpaceJobs } from './jobs/change-jobs.ts';
+import { cancelOrDelete, keepCancel, SpaceJobs } from './jobs/change-jobs.ts';
 import { SpaceSchedules } from './jobs/schedules.ts';
 import {
   type WaitQueueOptions,
@@ -508,7 +508,8 @@ export class Space {
    * ```
    *
    * Calls with a key reject with NO_UNIQUE_KEY unless `define` has given the tag a unique key. If the
-   * tuple is claimed or its job is ending, a put without `delayMs` waits, and rejects with TUPLE_BUSY after 5 s.
+   * tuple is claimed or its job is ending, a put without `delayMs` waits, and rejects with TUPLE_BUSY after 5 s. If a
+   * handler puts its own job after a cancel, the next run is cancelled too, and the call rejects with JOB_CANCELLED.
    */
   put<const Fields extends GivenTuple>(
     tuple: Storable<Fields>,
@@ -519,7 +520,9 @@ export class Space {
       const sent = this.#calls.send('commit', { transaction }, options, ({ result }) =>
         toWritten(result?.kind === 'written' ? result.value : null),
       );
-      return options?.delayMs === undefined ? sent : sent.then(checkNotOwnJob);
+      return options?.delayMs === undefined
+        ? sent
+        : sent.then((written) => keepCancel(this.#calls, written));
     });
   }
 

@@ -27,7 +27,7 @@ from typing import (
 
 from . import _traces
 from ._awaiting import check_awaited, check_begun, must_await
-from ._contract import CONTINUING, FULL, TupletError, error_in, log, names
+from ._contract import CONTINUING, FULL, TupletError, error_in, log, names, new_id
 from ._failure import SLEPT, Failure, Postponed, Suspended, warn_of_suspension
 from ._named import T, as_found, class_of, defined, is_type
 from ._scopes import check_outside_transaction, current_step
@@ -586,6 +586,14 @@ class Claim(Generic[T]):
         if not self._stream:
             watch = self._space._send("WatchClaim", claim=self._claim_token, wait=0)
             await self._confirm(error_in(watch))
+
+    async def _keep_cancel(self) -> None:
+        """If the job was cancelled, cancels its next run too, and raises JOB_CANCELLED."""
+        error = await error_in(self._space._send("WatchClaim", claim=self._claim_token, wait=0))
+        if error and error.reason == "JOB_CANCELLED":
+            await self._space._call("Cancel", operation=new_id(), tuple_id=self.tuple_id)
+        if error and error.reason not in ("CLAIM_LOST", "TUPLE_DELETED"):
+            raise error
 
     def _check_alone(self) -> None:
         if self._run and len(self._run.claims) > 1:

@@ -24,7 +24,7 @@ from ._named import (
     path_of,
     type_of,
 )
-from ._scopes import check_not_own_job
+from ._scopes import current_handler
 from ._space_calls import SpaceCalls
 from ._values import (
     Field,
@@ -228,8 +228,8 @@ class Grid(SpaceCalls, Queries):
             max_delay: the job starts at most this long after the first put that it has not seen.
         """
         answer = await self._change(put_of(fields, lease, delay, max_delay))
-        if delay is not None:
-            check_not_own_job(answer.written.tuple_id)
+        if delay is not None and (handler := current_handler.get()):
+            await handler.keep_cancel(answer.written.tuple_id)
 
     async def update(
         self, template: Template, values: Mapping[Any, Any] | None = None, /, **named: Any

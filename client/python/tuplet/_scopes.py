@@ -32,7 +32,7 @@ class HandlerScope(Protocol):
     borrowed: set[tuple[str, bytes]]
 
     def check_not_suspended(self) -> None: ...
-    def has_job(self, tuple_id: int) -> bool: ...
+    async def keep_cancel(self, tuple_id: int) -> None: ...
 
 
 current_transaction: ContextVar[TransactionScope | None] = ContextVar("transaction", default=None)
@@ -62,10 +62,3 @@ def check_outside_transaction(method: str) -> None:
         text = f"claim.{method} was called inside a transaction, but is not a part of it"
         fix = "Call it before or after the transaction."
         raise tx._discarded or TupletError("REQUEST_INVALID", text, fix)
-
-
-def check_not_own_job(tuple_id: int) -> None:
-    """Warns if a handler has put the tuple with this id, and that is its own job."""
-    if (handler := current_handler.get()) and handler.has_job(tuple_id):
-        text = "a handler has started its own job over with space.put, which also undoes a cancel"
-        warn_once(f"{text}; call tx.put in claim.complete instead")

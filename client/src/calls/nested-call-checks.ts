@@ -4,7 +4,6 @@ import { errorFor, type TupletError } from '../base/error.ts';
 import type { Method } from '../base/error-call-site.ts';
 import { warnOnce } from '../base/warn-once.ts';
 import type { Location } from '../grpc/cluster-url.ts';
-import type { Written } from '../tuples/written.ts';
 
 /** The client and the space of a call. */
 export interface Target {
@@ -20,7 +19,9 @@ export const transactionScope: AsyncLocalStorage<{
 
 /** A run of a worker's handler. */
 export interface HandlerScope {
-  readonly jobs: readonly { readonly claim: { readonly id: number } }[];
+  readonly jobs: readonly {
+    readonly claim: { readonly id: number; readonly token: number; readonly ending: unknown };
+  }[];
   /** Returns the error for a call. Set only between the start of a wait and the end of the handler. */
   fence?: (() => TupletError) | undefined;
   /** The tags that it has changed outside steps, if any. See `checkBorrowed`. */
@@ -54,13 +55,4 @@ export function checkOutsideTransaction({ name }: Method): void {
   if (!transactionScope.getStore()?.run.isRunning) return;
   const message = `claim.${name.replace('claim.', '')} was called inside a transaction, but is not a part of it; call it before or after the transaction`;
   throw errorFor('REQUEST_INVALID', message);
-}
-
-/** Warns if the tuple that a handler has put is its own job. */
-export function checkNotOwnJob(written: Written): Written {
-  if (handlerScope.getStore()?.jobs.some(({ claim }) => claim.id === written.id))
-    warnOnce(
-      'a handler has started its own job over with space.put, which also undoes a cancel; call tx.put in claim.complete instead',
-    );
-  return written;
 }

@@ -11,12 +11,14 @@ import {
   type SelectOptions,
   toStates,
 } from '../base/options.ts';
+import { handlerScope } from '../calls/nested-call-checks.ts';
 import { prepare, toDuration } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import { shortReason } from '../transactions/changes.ts';
+import { shortReason, toVersion } from '../transactions/changes.ts';
 import { idOf, isVersion, metaOf, type TupleMeta, type TupleReference } from '../tuples/answers.ts';
 import { type MatchedTuple, Union } from '../tuples/matched-types.ts';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';
+import type { Written } from '../tuples/written.ts';
 import { type HistoryOptions, HistorySearch } from './history.ts';
 
 /** Default timeout of a call with a template, in ms. It can change millions of jobs. */
@@ -119,6 +121,20 @@ export function cancelOrDelete(
     rejectOption('states', options.states, 'omitted for a single tuple');
   const request = { tupleId: idOf(target as TupleReference), reason, delete: kind === 'delete' };
   return calls.send('cancel', request, options, ({ cancelled }) => Number(cancelled));
+}
+
+/** A debounced put starts a job over. If that is the handler's own job, and it was cancelled, so is its next run. */
+export async function keepCancel(calls: SpaceCalls, written: Written): Promise<Written> {
+  const { claim } =
+    handlerScope.getStore()?.jobs.find(({ claim }) => claim.id === written.id) ?? {};
+  if (claim === undefined || claim.ending !== undefined) return written;
+  const watch = calls.send('watchClaim', { claim: toVersion(claim) }, undefined, () => undefined);
+  const why = await watch.catch(TupletError.from);
+  if (why === undefined || why.reason === 'CLAIM_LOST' || why.reason === 'TUPLE_DELETED')
+    return written;
+  if (why.reason !== 'JOB_CANCELLED') throw why.asIndefinite();
+  await cancelOrDelete(calls, 'cancel', written.id, { reason: why.message });
+  throw why;
 }
 
 function isTemplate(target: unknown): target is Template {

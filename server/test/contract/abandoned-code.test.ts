@@ -1,4 +1,5 @@
 /** Code that the SDK abandons ends, and nothing in it is silently ignored (semantics 5.35, 15.11, 15.13). */
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Claim, t as m, metaOf, type Space, Timestamp, TupletError } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { advanceUntil, shareNodes, startHouse } from './house.ts';
@@ -218,20 +219,29 @@ test('a transaction warns of a second client, and fails for a nested edit that i
   t.regex(warnings[0] ?? '', /space.count was called inside a transaction/);
 });
 
-test('a change outside of a commit causes a warning if it can do harm [15.7, 15.11]', async (t) => {
+test('a change outside of a commit causes a warning if it can do harm [15.11]', async (t) => {
   const { client, space } = await startHouse(t);
   const warnings = warningsOf(t);
   await client.admin.createSpace('mails');
   await space.transact(() => client.space('mails').write(['mail']));
-  await space.define('poll', { key: 1, unique: true });
-  await space.write(['poll', 1]);
-  space.worker(['poll', m.int], async (poll) => {
-    await space.put(poll, { delayMs: 3_600_000 });
-    return [['polled']];
-  });
-  await space.take(['polled']);
+  await space.count();
   t.regex(warnings[0] ?? '', /space.write was called inside a transaction/);
-  t.regex(warnings[1] ?? '', /has started its own job over/);
+});
+
+test('a handler can put its own job again, but that does not undo a cancel [15.7]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.define('poll', { key: 1, unique: true });
+  await space.write(['poll', 'feed', 0]);
+  const put = Promise.withResolvers<unknown>();
+  const handle = async ([, feed, round]: ['poll', string, number]): Promise<void> => {
+    if (round === 1) await space.cancel(['poll', feed, m.int]);
+    const next = space.put(['poll', feed, round + 1], { delayMs: round * 3_600_000 });
+    if (round === 1) put.resolve(next);
+    await next;
+  };
+  space.worker(['poll', m.string, m.int], handle, { onFailure: () => {} });
+  await t.throwsAsync(put.promise, { message: /cancelled/ });
+  while ((await space.count()) > 0) await nextTurn();
 });
 
 test('the result of a step comes back as it was, also in a retry [5.20]', async (t) => {
