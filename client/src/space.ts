@@ -97,7 +97,7 @@ import type { MatchedTuple } from './tuples/matched-types.ts';
 import { namingOf } from './tuples/named-fields.ts';
 import type { Template } from './tuples/template.ts';
 import type { FieldTypes, FieldValues, NewValues, TupleType } from './tuples/tuple-type.ts';
-import { fromStored, type Value, valueBytes, type Writable } from './tuples/value.ts';
+import { fromStored, type Value, type Writable } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
 import { type HandlerFor, StreamWorker, type WorkerHost } from './workers/worker.ts';
 import type { BatchOptions, Worker, WorkerOptions } from './workers/worker-api.ts';
@@ -538,7 +538,7 @@ export class Space {
     return this.#calls.run(methods.get, options, callChecks, () =>
       this.#calls.send(
         'get',
-        { tag: tagBytes(tag), keys: [keyBytes(key)] },
+        { tag: tagBytes(tag), keys: [keyBytes(tag, key)] },
         options,
         ({ found: [stored] }) =>
           stored && (tupleOf(stored, this.#calls.converter(namingOf(tag))) as WithTag<Tag>),
@@ -558,7 +558,7 @@ export class Space {
     return this.#calls.run(methods.getMany, options, callChecks, async () => {
       if (!Array.isArray(keys)) rejectOption('keys', keys, 'a list of keys');
       if (keys.length === 0) return [];
-      const request = { tag: tagBytes(tag), keys: keys.map(valueBytes) };
+      const request = { tag: tagBytes(tag), keys: keys.map((key) => keyBytes(tag, key)) };
       return this.#calls.send('get', request, options, (response) =>
         tuplesByKey(response, this.#calls.converter(namingOf(tag))),
       ) as Promise<(WithTag<Tag> | undefined)[]>;

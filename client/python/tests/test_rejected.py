@@ -236,3 +236,52 @@ async def test_a_step_keeps_a_bad_tuple_that_it_has_taken(users):
             print(ann.mail)
         assert raised.value.tuple == BAD
         await claim.release()
+
+
+class Member(BaseModel):
+    mail: Annotated[str, AfterValidator(str.lower)]
+    team: str
+    age: int = 0
+
+    @field_validator("team")
+    @classmethod
+    def trimmed(cls, team: str) -> str:
+        return team.strip()
+
+    @model_validator(mode="after")
+    def is_born(self) -> Member:
+        assert self.mail and self.age >= 0
+        return self
+
+
+async def test_a_key_or_a_condition_is_normalized_as_at_a_write(space):
+    await space.define(Member, key=["team", "mail"], unique=True)
+    ann = Member(mail="Ann@x.org", team=" a ")
+    await space.put(ann)
+    assert await space.get(Member, (" a ", "Ann@x.org")) == ann
+    assert await space.read_if_exists(where(Member, mail="Ann@x.org", team="a ")) == ann
+    assert await space.delete(Member, [" a", "ANN@x.org"]) == 1
+
+
+async def test_a_handler_that_puts_its_own_job_does_not_undo_a_cancel(space):
+    await space.define("poll", key=1, unique=True)
+    has_put = asyncio.Event()
+
+    async def handle(claim):
+        turn = claim.tuple[2]
+        try:
+            if turn == 1:
+                await space.cancel(("poll", "feed", int))
+        finally:
+            try:
+                await space.put(("poll", "feed", turn + 1), delay=turn * 3600)
+            finally:
+                if turn == 1:
+                    has_put.set()
+
+    await space.put(("poll", "feed", 0))
+    async with space.worker(("poll", str, int), handle), asyncio.timeout(20):
+        await has_put.wait()
+        while await space.count(("poll", ...)):
+            pass
+    assert await space.get("poll", "feed") is None

@@ -2,13 +2,14 @@
 
 import math
 import re
+import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Generic, NamedTuple
 
 from ._awaiting import must_await
 from ._checked_changes import needs_read
-from ._contract import TupletError, log, names, number
+from ._contract import TupletError, error_in, log, names, number
 from ._kinds import definitions_of
 from ._named import (
     T,
@@ -196,8 +197,11 @@ class Grid(SpaceCalls, Queries):
         )
         answer = await self._call("Define", definition=definition)
         if is_type(tag):
-            keys = {normalized(each).partition(".")[0] for each in _listed(key)}
-            defined[tag] = {x for at, x in enumerate(names_of(tag), 1) if keys & {x, str(at)}}
+            by_position = {str(at): name for at, name in enumerate(names_of(tag), 1)}
+            paths = [normalized(each).partition(".") for each in _listed(key)]
+            defined[tag] = [
+                by_position.get(first, first) + dot + rest for first, dot, rest in paths
+            ]
         if answer.HasField("newer"):
             text = "space %s keeps its newer definition %s; to replace it, pass version %d"
             log.warning(text, self.name, _plain_definition(answer.newer), answer.newer.version + 1)
@@ -227,9 +231,18 @@ class Grid(SpaceCalls, Queries):
                 does not wait. A run that has begun finishes first, with the old tuple.
             max_delay: the job starts at most this long after the first put that it has not seen.
         """
-        answer = await self._change(put_of(fields, lease, delay, max_delay))
-        if delay is not None and (handler := current_handler.get()):
-            await handler.keep_cancel(answer.written.tuple_id)
+        change, handler = put_of(fields, lease, delay, max_delay), current_handler.get()
+
+        async def put() -> None:
+            answer = await self._change(change)
+            if handler and delay is not None:
+                await handler.keep_cancel(answer.written.tuple_id)
+
+        if not handler or delay is None:
+            await put()
+        # A cancel also interrupts the handler, which must not stop `keep_cancel`.
+        elif error := await asyncio.shield(error_in(put())):
+            raise error
 
     async def update(
         self, template: Template, values: Mapping[Any, Any] | None = None, /, **named: Any

@@ -5,6 +5,7 @@ Pydantic is no dependency: a program with a model has already imported it.
 
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
@@ -85,6 +86,25 @@ def parsed_field(cls: Any, name: str, value: Any) -> Any:
         return getattr(model.model_validate({name: value}, **_AS_STORED), name)
     except Exception as error:
         raise _mismatch(cls, error, name) from None
+
+
+def compared_value(cls: Any, name: str, value: Any) -> Any:
+    """What a write would store for a key or a condition. A value that is rejected stays as it is."""
+    if type(value) not in (str, int, float):
+        return dumped(value)
+    output = value
+    with suppress(TupletError):
+        output = parsed_field(cls, name, value)
+    if has_validators(cls, name):
+        # A validator that needs the other fields can fail, also after this one was assigned.
+        model = cls.model_construct()
+        vars(model).pop(name, None)
+        with suppress(Exception):
+            cls.__pydantic_validator__.validate_assignment(model, name, value)
+        output = vars(model).get(name, output)
+    output = dumped(output)
+    # A value of another kind is a mistake, which must not be hidden.
+    return output if type(output) is type(value) else value
 
 
 def has_validators(cls: Any, name: str) -> bool:

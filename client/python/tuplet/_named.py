@@ -12,7 +12,7 @@ from weakref import WeakKeyDictionary
 
 from ._contract import TupletError, message
 from ._kinds import check_condition
-from ._models import dumped, is_decimal, is_model, validated
+from ._models import compared_value, dumped, is_decimal, is_model, validated
 from ._rejected import Rejected, accepted_fields, guarded_attribute, guarded_model
 from ._write_back import note_read, stored_field, stored_model, unchecked_model, values_read
 
@@ -23,8 +23,8 @@ T_co = TypeVar("T_co", default=Any, covariant=True)
 # By default, a Decimal has up to 28 digits.
 _ZEROS_MAX = 40
 
-defined: WeakKeyDictionary[type, set[str]] = WeakKeyDictionary()
-"""The classes that a server has accepted, with the names of their key fields.
+defined: WeakKeyDictionary[type, list[str]] = WeakKeyDictionary()
+"""The classes that a server has accepted, with the paths of their key fields, in order.
 
 Another class could have its fields in the wrong order.
 """
@@ -56,7 +56,7 @@ def where(cls: type[T], /, **conditions: Any) -> Where[T]:
     """
     if not is_type(cls):
         raise TypeError(f"expected a dataclass or a Pydantic model, got {cls!r}")
-    fields = {position_of(cls, name): as_key(cls, each) for name, each in conditions.items()}
+    fields = {position_of(cls, name): _compared(cls, name, x) for name, x in conditions.items()}
     for position, condition in fields.items():
         check_condition(cls, position, condition)
     for name, each in conditions.items():
@@ -135,8 +135,19 @@ def normalized(field: int | str) -> str:
 
 
 def as_key(tag: object, value: Any) -> Any:
-    """A key or a condition in the form in which the class stores it."""
+    """A key in the form in which the class stores it."""
+    names = defined.get(tag, ()) if is_type(tag) else ()
+    if len(names) == 1:
+        return _compared(tag, names[0], value)
+    if isinstance(value, (list, tuple)) and len(value) == len(names):
+        return [_compared(tag, name, each) for name, each in zip(names, value, strict=True)]
     return dumped(value) if is_model(tag) else value
+
+
+def _compared(cls: Any, name: str, value: Any) -> Any:
+    if not is_model(cls):
+        return value
+    return compared_value(cls, name, value) if name in names_of(cls) else dumped(value)
 
 
 def as_update(template: object, position: int, value: Any) -> Any:
@@ -237,7 +248,8 @@ def _with_rejected(
 ) -> dict[str, Any]:
     """If only a check of the whole tuple has failed, any field but its key can be the bad one."""
     names = set(names_of(cls))
-    bad = names - passed.keys() or names - defined.get(cls, set()) or names
+    keys = {path.partition(".")[0] for path in defined.get(cls, ())}
+    bad = names - passed.keys() or names - keys or names
     return {
         name: Rejected(error.message, values.get(name), error.tuple)
         if name in bad

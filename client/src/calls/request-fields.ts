@@ -97,9 +97,9 @@ export function checkTuples(field: string, tuples: readonly unknown[]): void {
   rejectOption(field, tuples, 'a list of tuples, such as [["done", 1]] or [Done({ id: 1 })]');
 }
 
-/** Like `valueBytes`, but explains a missing key. */
-export function keyBytes(key: unknown): Uint8Array {
-  if (key !== undefined) return valueBytes(key);
+/** Encodes a key of a tag, or of a `TupleType`, whose schemas can normalize it. */
+export function keyBytes(tag: unknown, key: unknown): Uint8Array {
+  if (key !== undefined) return valueBytes(namingOf(tag)?.toStoredKey(key) ?? key);
   const message =
     "the key is missing: pass the tag and the key as two arguments, such as ('user', 42)";
   throw errorFor('REQUEST_INVALID', message, { field: 'key' });

@@ -130,8 +130,8 @@ export function define(
   options: CallOptions | undefined,
 ): Promise<unknown> {
   checkOptions(definition ?? null, definitionChecks, 'definition');
-  const { fields } = definition;
-  const naming = fields && new Naming([tag as Value].flat()[0] as Value, fields);
+  const { fields, key = [] } = definition;
+  const naming = fields && new Naming([tag as Value].flat()[0] as Value, fields, [key].flat());
   const message = toDefinitionMessage(tag as Writable, definition, naming?.definitions);
   return calls.send('define', { definition: message }, options, ({ newer }) => {
     if (newer !== null) warnOfNewer(calls.spaceName, toTagDefinition(newer));

@@ -39,7 +39,7 @@ export function toPut(tuple: unknown, options?: PutOptions): ChangeInit {
 }
 
 export function toDelete(tag: unknown, key: unknown): ChangeInit {
-  return { kind: { kind: 'delete', value: { tag: tagBytes(tag), key: keyBytes(key) } } };
+  return { kind: { kind: 'delete', value: { tag: tagBytes(tag), key: keyBytes(tag, key) } } };
 }
 
 export function toIncrement(

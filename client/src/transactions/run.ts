@@ -270,7 +270,10 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
   }
 
   async #get(tag: unknown, keys: readonly unknown[]): Promise<unknown[]> {
-    const response = await this.#send('get', { tag: tagBytes(tag), keys: keys.map(keyBytes) });
+    const response = await this.#send('get', {
+      tag: tagBytes(tag),
+      keys: keys.map((key) => keyBytes(tag, key)),
+    });
     const tuples = tuplesByKey(response, this.#owner.calls.converter(namingOf(tag)));
     this.lostEdits.onRead(tuples);
     return tuples;

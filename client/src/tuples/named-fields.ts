@@ -77,8 +77,15 @@ export class Naming implements Converter, Names {
   /** Newer fields belong only to the same version of the same tag. */
   readonly #owner: string;
 
+  /** The names or positions of the key's fields. */
+  readonly #key: readonly (string | number)[];
+
   /** Throws if a type cannot be that of a field. */
-  constructor(tag: Value, types: FieldTypes | readonly FieldDefinition[]) {
+  constructor(
+    tag: Value,
+    types: FieldTypes | readonly FieldDefinition[],
+    key: readonly (string | number)[] = [],
+  ) {
     // In an object literal, this name sets the prototype, so the server would not see the field.
     const prototype: unknown = Object.getPrototypeOf(types);
     if (prototype instanceof Matcher || prototype instanceof Nullable) {
@@ -87,6 +94,7 @@ export class Naming implements Converter, Names {
       throw errorFor('REQUEST_INVALID', message, { field: 'fields' });
     }
     this.tag = tag;
+    this.#key = key;
     this.#fields = Array.isArray(types)
       ? types.map((definition) => ({ definition }))
       : Object.entries(types).map(([name, type]) => {
@@ -163,6 +171,26 @@ export class Naming implements Converter, Names {
     return value;
   }
 
+  /** A key as a write would store it. */
+  toStoredKey(key: unknown): unknown {
+    const stored = (value: unknown, at: number): unknown => {
+      const field = this.#key[at];
+      return this.#normalized(this.names.indexOf(field as string) + 1 || Number(field), value);
+    };
+    return this.#key.length > 1 && Array.isArray(key) ? key.map(stored) : stored(key, 0);
+  }
+
+  /** A schema can trim a string, for example. A value that it rejects can still be in an older tuple. */
+  #normalized(position: number, value: unknown): unknown {
+    const schema = this.#fields[position - 1]?.schema;
+    if (schema === undefined || typeof value === 'object') return value;
+    try {
+      return schema.write(value);
+    } catch {
+      return value;
+    }
+  }
+
   sumCheck(
     position: number,
     matcher: MatcherSpec | undefined,
@@ -215,7 +243,7 @@ export class Naming implements Converter, Names {
 
   #where(given: unknown): Union<unknown> {
     const conditions = this.#withKnownNames(given);
-    const fields = this.names.map((name) => {
+    const fields = this.names.map((name, at) => {
       if (!Object.hasOwn(conditions, name)) return t.any;
       // Otherwise a misspelt variable would match every tuple.
       if (conditions[name] === undefined)
@@ -225,7 +253,7 @@ export class Naming implements Converter, Names {
           name,
           'has a function in a template; use a value, or a matcher such as t.atMost(40)',
         );
-      return conditions[name] as Writable;
+      return this.#normalized(at + 1, conditions[name]) as Writable;
     });
     const used = fields.slice(0, fields.findLastIndex((field) => field !== t.any) + 1);
     return new Union([[this.tag, ...used, t.pad]], false, [this]);

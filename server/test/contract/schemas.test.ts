@@ -467,3 +467,24 @@ testWithSpace('an entry that the schema strips can lead back to its list', async
   await space.write(Cart({ lines }));
   t.is((await space.read(Cart.where())).lines.length, 30);
 });
+
+test('a key or a condition is normalized by its schema, as at a write [7.19]', async (t) => {
+  const { space } = await startHouse(t);
+  const fields = { mail: z.string().toLowerCase(), team: z.string().trim().min(1) };
+  const User = await space.define('user', { fields, key: 'mail', unique: true });
+  const Member = await space.define('member', { fields, key: ['team', 1], unique: true });
+  const ann = { mail: 'Ann@x.org', team: ' a ' };
+  await space.writeMany([User(ann), Member(ann), ['user', 'old', '']]);
+  const found = [
+    await space.get(User, ann.mail),
+    ...(await space.getMany(Member, [[ann.team, ann.mail]])),
+    await space.transact((tx) => tx.get(User, ann.mail)),
+    await space.readIfExists(User.where(ann)),
+  ];
+  t.deepEqual(
+    found.map((each) => each?.mail),
+    Array(4).fill('ann@x.org'),
+  );
+  t.is(await space.count(User.where({ team: '' })), 1);
+  t.is(await space.delete(User, ann.mail), 1);
+});
