@@ -44,7 +44,9 @@ import { toStored, type Value, type Writable } from './value.ts';
 /** A template for `read`, `take` and other calls. */
 export type Template = Pattern | Union<unknown>;
 
-const toNumber: Convert = (value) => (typeof value === 'bigint' ? Number(value) : value);
+/** An int that no number equals stays a bigint, or writing it back would store another one. */
+const toNumber: Convert = (value) =>
+  typeof value === 'bigint' && BigInt(Number(value)) === value ? Number(value) : value;
 /** Leave fractions as they are, because an increment can turn a whole number into one. */
 const toBigInt: Convert = (value) =>
   typeof value === 'number' && Number.isInteger(value) ? BigInt(value) : value;
@@ -321,7 +323,7 @@ export interface Matchers {
   readonly bigint: Matcher<bigint>;
   /** The same as `number`, because JavaScript writes 1.0 as the int 1. */
   readonly float: Matcher<number>;
-  /** An int or float. An int beyond ±(2^53−1) is returned as the nearest number. */
+  /** An int or float. An int that no number equals is returned as a bigint, so use `bigint` for large ids. */
   readonly number: Matcher<number>;
   /** A string. */
   readonly string: Matcher<string>;

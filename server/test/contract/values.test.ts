@@ -318,3 +318,11 @@ test('a list of more than a mebibyte works as a key and in a template [1.9, 1.19
   t.is(await space.get('vector', list.with(-1, 0)), undefined);
   t.is(await space.delete('vector', list), 1);
 });
+
+test('t.number and ranges do not round a large int', async (t) => {
+  const { space } = await startHouse(t);
+  const odd = 2n ** 53n + 1n;
+  await space.write(['tweet', odd, odd, 2n ** 60n]);
+  const found: unknown[] = await space.take(['tweet', m.number, m.atLeast(0), m.number]);
+  t.deepEqual(found, ['tweet', odd, odd, 2 ** 60]);
+});
