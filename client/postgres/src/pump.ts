@@ -4,6 +4,7 @@
  * their tuples and this list in one commit. The rows are deleted after that, and before any others are
  * written.
  */
+import { isDeepStrictEqual } from 'node:util';
 import {
   type Claim,
   type Space,
@@ -40,6 +41,8 @@ export interface PumpOptions<Columns> extends TransferOptions {
 const tag = 'tuplet/pump';
 /** Maximum number of rows in one commit. More would make the search for a rejected row longer. */
 const rowsMax = 100;
+/** An added column with the whole row as JSON, if it may contain a large int. */
+const jsonColumn = 'tuplet/json';
 /** Pause before the next poll of an empty table, in ms. */
 const idleMs = 50;
 
@@ -166,7 +169,11 @@ class Pump {
       await database.query(`delete from ${sql} where id = any($1)`, [gone]);
       await this.#checkGone(gone);
     }
-    return (await database.query(`select * from ${sql} order by id limit ${this.#max}`)).rows;
+    const { rows } = await database.query(
+      `select *, case when to_json(given.*)::text ~ '[0-9]{16}' then to_json(given.*)::text end as "${jsonColumn}"
+        from (select * from ${sql} order by id limit ${this.#max}) given order by id`,
+    );
+    return rows.map(withExactInts);
   }
 
   /** A row that has survived its delete would be written again. */
@@ -210,6 +217,21 @@ class Pump {
     const message = `moved the row ${id} of ${name} to tuplet_rejected: ${reasonOf(error)}`;
     this.#run.report(new Error(message, { cause: error }));
   }
+}
+
+/** `pg` parses JSON with `JSON.parse`, which rounds large ints. So such columns are parsed again. */
+function withExactInts({ [jsonColumn]: text, ...row }: Row): Row {
+  if (typeof text !== 'string') return row;
+  const [rounded, exact] = [JSON.parse(text), JSON.parse(text, exactInt)];
+  const parsed = Object.keys(row).filter((name) => isDeepStrictEqual(row[name], rounded[name]));
+  return { ...row, ...Object.fromEntries(parsed.map((name) => [name, exact[name]])) };
+}
+
+/** The SDK rejects a bigint beyond 64 bits. But `jsonb` also spells out a float such as 1e23, which has few digits. */
+function exactInt(_: string, value: unknown, { source = '' }: { source?: string } = {}): unknown {
+  if (Number.isSafeInteger(value) || !/^-?\d+$/.test(source)) return value;
+  const int = BigInt(source);
+  return BigInt.asIntN(64, int) !== int && /^-?\d{1,17}0*$/.test(source) ? value : int;
 }
 
 /** Whether a row has caused the error: the program cannot convert it, or the server rejects its tuple. */

@@ -451,6 +451,20 @@ test('a pump rejects a row whose unique key exists, and replaces no record', asy
   t.is(postgres.sql("select id from tuplet_rejected where name = 'users' order by id"), '2\n3\n4');
 });
 
+test('a pump keeps each digit of a large int in JSON, or rejects its row', async (t) => {
+  const space = await newSpace('digits');
+  postgres.sql(`create table digits (id serial primary key, tuple jsonb not null);
+    insert into digits (tuple) values
+      ('["n", {"id": 9007199254740993}]'), ('["n", 123456789012345678901]'), ('["n", 1e23]')`);
+  await using _ = pump(space, { database, table: 'digits', onFailure: () => {} });
+  await until(t, 'select count(*)::text from digits', '0');
+  t.deepEqual(await space.readMany(['n', m.any]), [
+    ['n', { id: 9_007_199_254_740_993n }],
+    ['n', 1e23],
+  ]);
+  t.is(postgres.sql("select id from tuplet_rejected where name = 'digits'"), '2');
+});
+
 test('pumps that start at once share one list, and write each row once', async (t) => {
   const space = await newSpace('rivals');
   postgres.sql(`create table rivals (id serial primary key, tuple jsonb not null);
