@@ -73,3 +73,19 @@ test('a take that loses a race in a shared call does not harm the others [4.12]'
   ];
   t.is(one + two, 3);
 });
+
+test('tuples that never reached the program do not use up a rate [7.9]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.define('task', { key: 1, rate: { perKey: '1/h' } });
+  for (const [id, take] of [() => space.take(tasks), () => space.claim(tasks)].entries()) {
+    await Promise.race([take(), 'timeout']);
+    const events = space.notify(tasks, { kinds: ['returned'] });
+    await events.ready;
+    await space.writeMany([
+      ['task', id],
+      ['task', id],
+    ]);
+    for await (const _ of events) break;
+    t.deepEqual(await space.takeMany(tasks), [['task', id]]);
+  }
+});

@@ -57,6 +57,7 @@ import {
   waitExists,
   wakeJob,
 } from './jobs/job-life.ts';
+import { isReplayOf27 } from './jobs/job-parts.ts';
 import { jobWork } from './jobs/job-work.ts';
 import { removeLost } from './jobs/lost-tuples.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
@@ -447,12 +448,14 @@ function raiseLowWatermark(
 }
 
 /**
- * Returns tuples that their client never received. A claim among them does not count as a failure, because no worker
- * ran the job.
+ * Returns tuples that their client never received. They count neither towards a rate nor as a failure, because no
+ * work has begun.
  */
 function returnUnreceived(state: PartitionParts, held: readonly Row[]): void {
   const { rows } = state.tuples;
   const claimed = held.filter((row) => rows.isClaimed(row));
+  for (const row of isReplayOf27(state) ? [] : held)
+    state.definitions.refundTake(row, state.jobs.get(row)?.claim?.claimedAtMs ?? rows.dueMs(row));
   returnTuples(
     state,
     held.filter((row) => !rows.isClaimed(row)),

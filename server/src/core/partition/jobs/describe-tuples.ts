@@ -44,7 +44,10 @@ export function described(
   const stored = tuples.stored(row);
   const { claim, rules, failures, steps, wait, ending, restart, origin } = job;
   const tuple = origin.trace === undefined ? stored : { ...stored, trace: origin.trace };
-  const dueMs = tuples.rows.isReady(row) ? undefined : finite(tuples.rows.dueMs(row));
+  const dueMs =
+    tuples.rows.isReady(row) || tuples.rows.state(row) === 'handed'
+      ? undefined
+      : finite(tuples.rows.dueMs(row));
   const { crashes, reasons, lastMs, batchMax } = failures;
   const hasDetails =
     (claim ?? dueMs ?? wait ?? ending ?? restart ?? batchMax ?? origin.schedule) !== undefined;
