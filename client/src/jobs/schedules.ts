@@ -1,5 +1,5 @@
 /** Sets, lists and removes schedules (semantics §11). The servers run them. */
-import { durationOfMs, scheduleTag, type Timestamp } from '@tuplet/proto';
+import { durationOfMs, scheduleTag, Timestamp } from '@tuplet/proto';
 import type { SetScheduleRequestInit } from '@tuplet/proto/contract';
 import {
   type CallOptions,
@@ -32,6 +32,11 @@ export interface ScheduleOptions extends CallOptions {
    * with `paused`, so that you do not undo a change of another client.
    */
   readonly ifSame?: boolean;
+  /**
+   * For tools that copy schedules: the next run, if this call changes the schedule and its times give a later one.
+   * If that time has passed, the schedule runs at once.
+   */
+  readonly next?: Timestamp | undefined;
 }
 
 /** A schedule. */
@@ -54,6 +59,9 @@ const scheduleChecks: Checks<ScheduleOptions> = {
   timeZone: checkText,
   paused: checkFlag,
   ifSame: checkFlag,
+  next: (name, next: unknown) => {
+    if (!(next instanceof Timestamp)) rejectOption(name, next, 'a Timestamp');
+  },
 };
 
 /** The schedules of a space. */
@@ -106,6 +114,7 @@ export class SpaceSchedules {
         tuple: tupleBytes(tuple),
         change: paused === undefined ? null : { kind: 'paused', value: paused },
         ifSame,
+        next: options?.next,
       };
       return this.#calls.send('setSchedule', request, options, ({ next }) => timestampOf(next));
     });

@@ -100,18 +100,23 @@ test('leases continue across export and import, and can end in between', async (
   t.true(Math.abs(end(copied) - end(original)) < tookMs + 1_000);
 });
 
-test('an import names the schedules whose next run has moved', async (t) => {
+test('an import keeps the next run of each schedule, and makes up for one that has passed', async (t) => {
   const url = await startServer(t);
   const file = join(temporaryFolder(t), 'schedules.ndjson');
   await using client = await connect(url);
   const { schedules } = client.space('default');
-  const next = await schedules.set('hourly', { every: 3_600_000 }, ['poll']);
+  await schedules.set('hourly', { every: 3_600_000 }, ['poll']);
   await schedules.set('leap-day', '0 0 29 2 *', ['report']);
   await succeeds(t, 'export', file, '-s', url);
   await client.admin.createSpace('copy');
-  const { said } = await runCommand(['import', file, '-s', url, '--into', 'copy']);
-  t.regex(said.join('\n'), new RegExp(`schedule hourly has moved from ${next} to \\d{4}-`));
-  t.notRegex(said.join('\n'), /leap-day/);
+  await succeeds(t, 'import', file, '-s', url, '--into', 'copy');
+  const copy = client.space('copy');
+  t.deepEqual(await copy.schedules.list(), await schedules.list());
+  await copy.schedules.set('missed', '0 0 29 2 *', ['late'], {
+    next: Timestamp.fromMilliseconds(1),
+  });
+  t.deepEqual(await copy.take(['late']), ['late']);
+  t.is(await copy.count(['poll']), 0);
 });
 
 test('lines that fail are reported and kept, and can be imported once the cause is fixed', async (t) => {

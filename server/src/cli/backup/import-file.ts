@@ -161,7 +161,7 @@ async function importBatch(
       } else if (hasExpired(line.copy)) fates[at] = 'ended';
       else if (line.copy.tuple[0] === eventTag) fates[at] = 'event';
       else if (line.copy.tuple[0] === scheduleTag)
-        fates[at] = await importSchedule(client.space(space), line.copy, options);
+        fates[at] = await importSchedule(client.space(space), line.copy);
       else spaces.set(space, (spaces.get(space) ?? new Map()).set(at, line.copy));
     } catch (error) {
       fates[at] = error as Error;
@@ -266,20 +266,15 @@ function hasExpired({ original: { leaseEnd, job } }: Copy): boolean {
   return leaseEnd !== undefined && leaseEnd.toMilliseconds() <= Date.now();
 }
 
-/** The schedule starts anew, which can move its next run. */
-async function importSchedule(
-  target: Space,
-  { tuple: fields }: Copy,
-  { onWarning }: ImportOptions,
-): Promise<Fate> {
+/** If its next run has passed since the export, the schedule runs once, as after an outage. */
+async function importSchedule(target: Space, { tuple: fields }: Copy): Promise<Fate> {
   const [, name, , when, timeZone, tuple, next] = fields;
   const times = typeof when === 'string' ? when : { every: Number(when) };
   const options = { timeoutMs, timeZone: String(timeZone), paused: next === false };
-  const planned = await target.schedules.set(String(name), times, tuple as unknown[], options);
-  if (next instanceof Timestamp && planned?.toMilliseconds() !== next.toMilliseconds())
-    onWarning?.(
-      `space ${target.name}: the next run of schedule ${name} has moved from ${next} to ${planned}; to run it earlier, use \`tuplet schedule run\``,
-    );
+  await target.schedules.set(String(name), times, tuple as unknown[], {
+    ...options,
+    ...(next instanceof Timestamp && { next }),
+  });
   return 'written';
 }
 

@@ -277,6 +277,7 @@ function scheduleOf(message: contract.SetScheduleRequest, space: SpaceRef): Requ
     tuple: required(message.tuple, 'tuple').slice(),
     isPaused: change?.value,
     ifSame,
+    nextMs: instantMs(message.next, 'next'),
   };
 }
 

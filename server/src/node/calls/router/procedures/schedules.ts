@@ -46,6 +46,20 @@ interface Version {
   readonly next: Value | undefined;
 }
 
+/** The last field of a new version, and the delay of its tuple. */
+interface Run {
+  readonly next: Value;
+  readonly delayMs: number | undefined;
+}
+const paused: Run = { next: false, delayMs: durationMsMax };
+const unstarted: Run = { next: null, delayMs: undefined };
+
+/** The next run of a version, and when a server has computed it. */
+interface Started {
+  readonly next: Timestamp;
+  readonly atMs: number;
+}
+
 /** Names a schedule. */
 interface Named {
   readonly space: SpaceRef;
@@ -75,13 +89,23 @@ export function* setSchedule(space: RoutedSpace, request: SetScheduleRequest): P
     const isKnown = isSame && current === newest && isPaused === wasPaused;
     const number = (newest?.number ?? 0) + (isKnown ? 0 : 1);
     // If the version exists, another client has changed the schedule at the same time.
-    if (!isKnown && !(yield* write(named, number, form, isPaused))) continue;
+    if (!isKnown && !(yield* write(named, number, form, isPaused ? paused : unstarted))) continue;
     const started = isPaused ? undefined : yield* start(named, number);
     if (started === 'replaced') continue;
-    if (started !== undefined && !(started instanceof Timestamp)) return started;
-    yield* remove(named, { kind: 'range', upper: { value: number, exclusive: true } });
-    return { kind: 'scheduled', next: started };
+    if (started !== undefined && 'reason' in started) return started;
+    const earlier = isKnown ? undefined : earlierRun(started, request.nextMs);
+    const isEarlier = earlier !== undefined && (yield* write(named, number + 1, form, earlier));
+    yield* remove(named, { kind: 'range', upper: { value: number, exclusive: !isEarlier } });
+    return { kind: 'scheduled', next: isEarlier ? earlier.next : started?.next };
   }
+}
+
+function earlierRun(
+  started: Started | undefined,
+  nextMs = Infinity,
+): (Run & { readonly next: Timestamp }) | undefined {
+  if (started === undefined || nextMs >= started.next.toMilliseconds()) return undefined;
+  return { next: Timestamp.fromMilliseconds(nextMs), delayMs: Math.max(1, nextMs - started.atMs) };
 }
 
 export function* deleteSchedule({ record }: RoutedSpace, name: string): Procedure {
@@ -94,13 +118,9 @@ function* write(
   named: Named,
   number: number,
   form: readonly Value[],
-  isPaused: boolean,
+  { next, delayMs }: Run,
 ): Procedure<boolean> {
-  const bytes = encodeTuple(
-    [scheduleTag, named.name, number, ...form, isPaused ? false : null],
-    limits,
-  );
-  const delayMs = isPaused ? durationMsMax : undefined;
+  const bytes = encodeTuple([scheduleTag, named.name, number, ...form, next], limits);
   const newer = templateOf(named, { kind: 'range', lower: { value: number, exclusive: false } });
   return yield* writeUnless(named.space, newer, {
     bytes,
@@ -131,13 +151,14 @@ function* writeUnless(
 }
 
 /** Waits until a server has computed the next run. */
-function* start(named: Named, number: number): Procedure<Timestamp | Failure | 'replaced'> {
+function* start(named: Named, number: number): Procedure<Started | Failure | 'replaced'> {
   const waiting = { states: ['delayed', 'dead'], waitMs: startMsMax } as const;
   // A newer version can have removed this one.
   const lower = { value: number, exclusive: false };
   const version = (yield* read(named, { kind: 'range', lower }, waiting)).at(-1);
   if (version?.number !== number) return 'replaced';
-  if (version.stored.state !== 'dead' && version.next instanceof Timestamp) return version.next;
+  if (version.stored.state !== 'dead' && version.next instanceof Timestamp)
+    return { next: version.next, atMs: version.stored.writtenAtMs };
   yield* remove(named, { kind: 'actual', value: number });
   return invalid(
     'REQUEST_INVALID',
