@@ -94,6 +94,22 @@ async def test_finished_jobs_are_in_the_history(client, create_space):
     assert [job.tuple[1] for job in await shop.jobs.history()] == [2, 0]
 
 
+async def test_a_resent_removal_returns_no_number(client, create_space, monkeypatch):
+    shop = client.space(create_space(keep_done=86_400))
+    await shop.write(("order",))
+    await shop.delete(("order",))
+    start = client._start
+
+    def lose_answer(method, request, *_, **__):
+        monkeypatch.undo()
+        start(method, request, None, can_block=True).result()
+        return start(method, request, 0, can_block=True)
+
+    monkeypatch.setattr(client, "_start", lose_answer)
+    with pytest.raises(tuplet.TupletError, match="are removed, at least 0"):
+        await shop.jobs.remove_history(("order",))
+
+
 async def test_the_history_continues_after_a_full_page(client, create_space):
     shop = client.space(create_space(keep_done=86_400))
     for _ in range(2):

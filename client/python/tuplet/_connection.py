@@ -163,7 +163,7 @@ class Connection:
 
     async def _call(self, method: str, **fields: Any) -> Any:
         """Calls a method with the fields of its request, and the options of `_send`."""
-        names = fields.keys() & {"wait", "timeout", "resend"}
+        names = fields.keys() & {"wait", "timeout", "resend", "doubts"}
         options = {name: fields.pop(name) for name in names}
         request = message(f"tuplet.v1.{method}Request")(**fields)
         answer = message(f"tuplet.v1.{method}Response")
@@ -178,6 +178,7 @@ class Connection:
         wait: Seconds | None = 0,
         timeout: Seconds | None = None,
         resend: bool = True,
+        doubts: list[TupletError] | None = None,
     ) -> Any:
         """Sends a request until there is an answer, and returns it.
 
@@ -186,6 +187,7 @@ class Connection:
             wait: how long the server waits for a match. None: without a limit.
             timeout: how long the call can take in addition to that. Default: that of the client.
             resend: False to raise the first error.
+            doubts: gets the error of each attempt that may have succeeded.
         """
         check_size(request.ByteSize())
         until = math.inf if wait is None else time.monotonic() + seconds_of(wait)
@@ -220,6 +222,8 @@ class Connection:
             if error.reason == "CONNECTION_LOST" and "status: 413" in error.message:
                 text = f"a proxy rejected a request of {request.ByteSize()} bytes"
                 error = TupletError("REQUEST_UNDELIVERABLE", text)
+            if doubts is not None and not error.definite:
+                doubts.append(error)
             # An earlier attempt may have succeeded.
             definite = error.definite = error.definite and definite
             # For a busy tuple, the server has already waited.

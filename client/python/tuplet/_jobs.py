@@ -7,7 +7,7 @@ from typing import Any, Generic
 
 from ._awaiting import must_await
 from ._borrowed_tags import check_borrowed
-from ._contract import names, new_id, number
+from ._contract import TupletError, names, new_id, number
 from ._grid import Grid
 from ._named import T
 from ._scopes import check_scope
@@ -149,15 +149,19 @@ class Jobs:
     ) -> int:
         """Removes all jobs that `history` would find, and returns their number.
 
-        The number can be too low after a lost connection. After an error, some jobs may be removed:
-        call it again.
+        If an answer was lost, it removes them all, and raises OUTCOME_UNKNOWN. After other errors,
+        some jobs may be removed: call it again.
         """
         search = self._search(template, since, until, outcomes, containing)
         check_borrowed(self._space.name, "RemoveHistory", search)
         count = 0
+        doubts: list[TupletError] = []
         while True:
-            page = await self._space._client._call("RemoveHistory", search=search)
+            page = await self._space._client._call("RemoveHistory", search=search, doubts=doubts)
             count += int(page.count)
+            if not page.next_page_token and doubts:
+                text = f"the matching jobs are removed, at least {count}, but an answer was lost"
+                raise TupletError("OUTCOME_UNKNOWN", text, "Do not rely on their number.", False)
             if not page.next_page_token:
                 return count
             search["page_token"] = page.next_page_token

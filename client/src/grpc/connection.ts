@@ -262,7 +262,7 @@ export class Connection {
   }
 
   /** Sends a unary call. Retries it until `timeoutMs` is over if the error is retryable. */
-  readonly unary: UnaryCall = async (path, request, { timeoutMs, signal, mutates }) => {
+  readonly unary: UnaryCall = async (path, request, { timeoutMs, signal, mutates, onDoubt }) => {
     const untilMs = performance.now() + timeoutMs;
     // A read can be repeated safely, so leave time to ask another server.
     const tryMs = mutates ? unaryTryMs : Math.min(unaryTryMs, timeoutMs / 2);
@@ -282,6 +282,7 @@ export class Connection {
         const pauseMs = Math.max(failure.retryAfterMs ?? 0, backOffMs(failures, random));
         if (!failure.retryable || performance.now() + pauseMs >= untilMs)
           throw mayHaveActed ? failure.asIndefinite() : failure.asDefinite();
+        if (mayHaveActed) onDoubt?.();
         warnOfRetries(failures, failure);
         await pause(pauseMs, signal);
       }

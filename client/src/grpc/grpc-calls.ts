@@ -14,6 +14,8 @@ export type UnaryCall = (
      * have succeeded.
      */
     readonly mutates: boolean;
+    /** Called before a change is resent that may have succeeded. */
+    readonly onDoubt?: (() => void) | undefined;
   },
 ) => Promise<Uint8Array>;
 

@@ -11,7 +11,7 @@ import {
   timestampOfMs,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { TupletError } from '../base/error.ts';
+import { errorFor, TupletError } from '../base/error.ts';
 import { blamedOn, type Caller } from '../base/error-call-site.ts';
 import {
   type CallOptions,
@@ -169,7 +169,7 @@ export class HistorySearch<Tuple = readonly unknown[]>
     let { cursor = '', limit: left = Number.POSITIVE_INFINITY } = this.#options;
     do {
       const request = { ...this.#request, pageToken: cursor, limit: Math.min(left, manyMax) };
-      const page = await this.#call(searchHistory, request, false);
+      const page = await this.#call(searchHistory, request);
       cursor = page.nextPageToken;
       left -= page.jobs.length;
       yield {
@@ -182,29 +182,37 @@ export class HistorySearch<Tuple = readonly unknown[]>
   }
 
   /**
-   * Removes all matching jobs from the history, and resolves with their number. That can be too low after
-   * a lost connection. If it rejects, some jobs may be removed: call it again. Needs the right to take,
-   * and a template or another condition.
+   * Removes all matching jobs from the history, and resolves with their number. If an answer was lost, it
+   * removes them all, and rejects with OUTCOME_UNKNOWN. After other errors, some jobs may be removed: call it
+   * again. Needs the right to take, and a template or another condition.
    */
   async remove(): Promise<number> {
     let { cursor = '', limit } = this.#options;
     if (this.#options.reason === '') rejectOption('reason', '', 'a string that is not empty');
     let count = 0;
+    let isExact = true;
+    const onDoubt = (): void => {
+      isExact = false;
+    };
     do {
       const search = { ...this.#request, pageToken: cursor, limit };
-      const page = await this.#call(removeHistory, { search }, true);
+      const page = await this.#call(removeHistory, { search }, onDoubt);
       cursor = page.nextPageToken;
       count += page.count;
     } while (cursor !== '');
-    return count;
+    if (isExact) return count;
+    const message = `the matching jobs are removed, but an answer was lost, so their number is unknown: at least ${count}`;
+    throw blamedOn(this.#caller, errorFor('OUTCOME_UNKNOWN', message).during('history'));
   }
 
+  /** Only a change has `onDoubt`. */
   async #call<Request, Page>(
     method: Method<unknown, Request, Page, never>,
     request: Request,
-    mutates: boolean,
+    onDoubt?: () => void,
   ): Promise<Page> {
-    const options = { timeoutMs: timeoutOf(this.#options), signal: this.#options.signal, mutates };
+    const { signal } = this.#options;
+    const options = { timeoutMs: timeoutOf(this.#options), signal, mutates: !!onDoubt, onDoubt };
     try {
       const answer = await this.#host.unary(method.path, method.request.encode(request), options);
       return method.response.decode(answer);

@@ -1,9 +1,10 @@
-import { type FinishedJob, t as f, type Space, type TupletError } from '@tuplet/client';
+import { connect, type FinishedJob, t as f, type Space, type TupletError } from '@tuplet/client';
 import type { HistoryOptions } from '@tuplet/client/internal';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import type { TestNode } from '../../src/lifecycle/test-node.ts';
 import type { MemoryDisk } from '../../src/node/system/memory-disk.ts';
+import { FaultyProxy } from '../conformance/proxy.ts';
 import { failureOf } from '../gateway/client.ts';
 import { startSecured } from '../gateway/secured.ts';
 import { runCommand } from '../process/command.ts';
@@ -337,6 +338,21 @@ test('a node starts without a file of its history, and a search says so [13.6, 1
   t.true(after.count > 1 && after.count < 500, 'the newer jobs are found');
   t.is(after.error?.reason, 'HISTORY_DAMAGED');
   t.is(await later.jobs.history([f.rest]).remove(), after.count, 'lost jobs do not stop a removal');
+});
+
+test('a removal whose answer is lost does not return a number that is too low [13.9]', async (t) => {
+  const { node, shop } = await startShop(t);
+  await finish(shop, 0, 2);
+  const proxy = new FaultyProxy(node.address);
+  t.teardown(() => proxy.close());
+  await using client = await connect(`tuplet://${await proxy.listen()}`);
+  const search = client.space('shop').jobs.history(orders);
+  t.is((await search.pages().next()).value?.jobs.length, 2);
+  proxy.dropAnswers();
+  const removed = search.remove();
+  while ((await found(shop)).length > 0);
+  proxy.cut();
+  await t.throwsAsync(removed, { message: /are removed, but an answer was lost/ });
 });
 
 test('workers are named only to users that can observe [13.4]', async (t) => {
