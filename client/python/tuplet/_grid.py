@@ -228,7 +228,8 @@ class Grid(SpaceCalls, Queries):
             lease: the tuple expires after this time, or never with `math.inf`. Default: its old
                 lease, unless you pass `delay`.
             delay: debounces a job: it starts over after this time, which can be 0. The call then
-                does not wait. A run that has begun finishes first, with the old tuple.
+                does not wait. A run that has begun finishes first, with the old tuple. If a
+                handler puts its own job after a cancel, the next run is cancelled too.
             max_delay: the job starts at most this long after the first put that it has not seen.
         """
         change, handler = put_of(fields, lease, delay, max_delay), current_handler.get()

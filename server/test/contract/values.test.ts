@@ -319,7 +319,7 @@ test('a list of more than a mebibyte works as a key and in a template [1.9, 1.19
   t.is(await space.delete('vector', list), 1);
 });
 
-test('t.number and ranges do not round a large int', async (t) => {
+test('t.number and ranges do not round a large int [1.4]', async (t) => {
   const { space } = await startHouse(t);
   const odd = 2n ** 53n + 1n;
   await space.write(['tweet', odd, odd, 2n ** 60n]);

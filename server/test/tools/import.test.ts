@@ -104,7 +104,9 @@ test('imported jobs have their states, times, failures and steps', async (t) => 
 });
 
 test('imported schedules have their times, and a paused one stays paused', async (t) => {
-  const schedules = await shop.schedules.list();
+  // The next run of `nightly` has passed since the export.
+  await shop.read(['report']);
+  const schedules = (await shop.schedules.list()).toSorted((a, b) => a.name.localeCompare(b.name));
   t.like(schedules, [
     { name: 'nightly', when: '0 3 1 1 *', timeZone: 'Europe/Rome', tuple: ['report'] },
     { name: 'paused', when: { every: 60_000 }, tuple: ['ping'], next: undefined },
