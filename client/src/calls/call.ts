@@ -1,5 +1,7 @@
 /** The operations of the program as promises, which a signal can cancel. */
 
+import { isDeepStrictEqual } from 'node:util';
+import type { TakeRequestInit } from '@tuplet/proto/contract';
 import type { TupletError } from '../base/error.ts';
 import { onAbort } from '../base/on-abort.ts';
 import { cancelled } from '../engine/client-errors.ts';
@@ -31,8 +33,9 @@ const resolved = Promise.resolve();
 export class Call<Result, Name extends CallName = CallName> extends Operation<Name> {
   onUnconfirmed: UnconfirmedListener | undefined;
   take: Take<Result> | undefined;
-  #hasLostRaces = false;
-  readonly #read: (response: never, operation: Operation) => Result;
+  #isAbandoned = false;
+  #engine: Engine | undefined;
+  #read: (response: never, operation: Operation) => Result;
   #result: Result | undefined;
   #resolve: ((result: Result | Promise<Result>) => void) | undefined;
   #reject: ((error: TupletError) => void) | undefined;
@@ -46,6 +49,7 @@ export class Call<Result, Name extends CallName = CallName> extends Operation<Na
   startOn(engine: Engine, signal: AbortSignal | undefined): Promise<Result> {
     return new Promise((resolve, reject) => {
       if (signal?.aborted) throw cancelled(true, signal.reason);
+      this.#engine = engine;
       this.#resolve = resolve;
       this.#reject = reject;
       this.#unlisten = signal && onAbort(signal, () => engine.cancel(this, signal.reason));
@@ -54,12 +58,47 @@ export class Call<Result, Name extends CallName = CallName> extends Operation<Na
   }
 
   override get isRaced(): boolean {
-    return this.take?.promise.isRaced === true;
+    return this.#isAbandoned || this.take?.promise.isRaced === true;
   }
 
+  /**
+   * A loop with a timeout leaves many lost takes, and a tuple would need a round trip to pass each of them. So a lost
+   * take ends the equal ones that have lost too, and gives its tuples to the first whose race is open.
+   */
   override accepts(): boolean {
-    this.#hasLostRaces = this.take?.promise.win() === false;
-    return !this.#hasLostRaces;
+    if (this.#isAbandoned) return false;
+    if (this.take?.promise.win() !== false) return true;
+    this.#abandon();
+    for (const other of this.lane?.operations.values() ?? []) {
+      if (!(other instanceof Call && other.take?.promise.isRaced && this.#canServe(other)))
+        continue;
+      if (other.take?.promise.win()) {
+        [this.#read, this.#resolve, this.#reject] = [other.#read, other.#resolve, other.#reject];
+        this.#isAbandoned = false;
+        other.take = undefined;
+      }
+      other.#abandon();
+      other.#engine?.cancel(other);
+      if (!this.#isAbandoned) return true;
+    }
+    return false;
+  }
+
+  #canServe(other: Call<unknown>): boolean {
+    const isWaiting = other.stage !== 'unconfirmed' && other.cancelError === undefined;
+    return (
+      isWaiting && isDeepStrictEqual(searchOf(this), searchOf(other)) && this.space === other.space
+    );
+  }
+
+  /** Separates the call from its promise. That takes again if the program uses it again. */
+  #abandon(): void {
+    const [take, resolve] = [this.take, this.#resolve];
+    take?.promise.onNextUse(() => resolve?.(take.again()));
+    this.#isAbandoned = true;
+    this.take = undefined;
+    this.#resolve = undefined;
+    this.#reject = undefined;
   }
 
   override read(response: Responses[Name]): void {
@@ -83,14 +122,16 @@ export class Call<Result, Name extends CallName = CallName> extends Operation<Na
 
   override fail(error: TupletError): void {
     this.#unlisten?.();
-    const { take } = this;
-    // A loop can race the same promise again.
-    if (take && this.#hasLostRaces) take.promise.onNextUse(() => this.#resolve?.(take.again()));
-    else this.#reject?.(error);
+    this.#reject?.(error);
   }
 
   override unconfirmed(tupleIds: readonly number[]): void {
     // Later, because an error of the listener must not keep the engine from ending other calls.
     queueMicrotask(() => this.onUnconfirmed?.(tupleIds));
   }
+}
+
+function searchOf({ request }: Operation): unknown {
+  const { template, order, limit, min, claimOptions } = request.value as TakeRequestInit;
+  return [template, order, limit, min, claimOptions];
 }

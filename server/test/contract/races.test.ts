@@ -1,6 +1,6 @@
 /** A take that loses a `Promise.race` leaves its tuples to other callers. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { t as m } from '@tuplet/client';
+import { t as m, metaOf } from '@tuplet/client';
 import test from 'ava';
 import { shareNodes, startHouse } from './house.ts';
 
@@ -57,6 +57,20 @@ test('a take whose tuple has returned takes again when the program awaits it [4.
   for await (const _ of events) break;
   t.deepEqual(await take, ['task', 1]);
   t.is(await space.count(), 0);
+});
+
+test('a tuple passes all lost takes of a polling loop at once [4.12]', async (t) => {
+  const { space } = await startHouse(t);
+  const { promise: never } = Promise.withResolvers();
+  const lost = Array.from({ length: 50 }, () => space.take(tasks, { waitMs: 600_000 }));
+  for (const take of lost) await Promise.race([take, 'timeout']);
+  const other = Promise.race([space.take(['other']), never]);
+  const open = Promise.race([space.take(tasks), never]);
+  await space.write(['task', 1]);
+  const tuple = await open;
+  t.deepEqual([tuple, metaOf(tuple as never)?.deliveries], [['task', 1], 0]);
+  await space.writeMany([['task', 2], ['other']]);
+  t.deepEqual([await lost[7], await other], [['task', 2], ['other']]);
 });
 
 test('a take that loses a race in a shared call does not harm the others [4.12]', async (t) => {
