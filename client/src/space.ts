@@ -437,7 +437,7 @@ export class Space {
 
   /**
    * Adds up a field of the tuples that `count` would count, on the server. Leaves out nulls and missing values.
-   * Rejects with FIELD_MISMATCH if another value is not a number, or if no match has the key that a path names.
+   * Rejects with FIELD_MISMATCH if another value is not a number.
    * A sum of whole numbers is exact if it fits into 64 bits, and a bigint beyond ±(2^53−1).
    */
   sum(template: Template, field: Field, options?: SelectOptions): Promise<number | bigint> {

@@ -1,8 +1,8 @@
 """The methods of a space that define tags, use their keys, and query many tuples."""
 
+import asyncio
 import math
 import re
-import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Generic, NamedTuple

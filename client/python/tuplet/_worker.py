@@ -295,6 +295,9 @@ class _Run:
         if not self._has_ended:
             self.claims[0]._check_not_suspended()
 
+    def has_job(self, tuple_id: int) -> bool:
+        return any(each.tuple_id == tuple_id for each in self.claims)
+
     async def keep_cancel(self, tuple_id: int) -> None:
         """A debounced put has started this job over. If it is an own one, a cancel still holds."""
         for claim in self.claims:

@@ -259,7 +259,7 @@ test('sum, min and max leave out what has no value, and whole sums are exact [3.
   t.is(await space.max(all, 2), undefined);
 });
 
-test('a sum over text, or over a key that no partition has, fails [3.41]', async (t) => {
+test('a sum fails for text, and leaves out nulls and missing keys [3.41]', async (t) => {
   const { space } = await startHouse(t);
   await space.writeMany([...'abcdef'].map((tag) => [tag, '19.99', { note: '' }, null]));
   await space.write(['c', 5, { cents: 1_999 }]);
@@ -270,7 +270,6 @@ test('a sum over text, or over a key that no partition has, fails [3.41]', async
     (field: string) => space.transact((tx) => tx.sum(all, field)),
   ]) {
     await t.throwsAsync(sum('1'), mismatch(/not a number; store amounts as numbers/));
-    await t.throwsAsync(sum('2.cent'), mismatch(/no match has field 2.cent; correct the path/));
     t.deepEqual([await sum('2.cents'), await sum('3.cents')], [1_999, 0]);
   }
 });

@@ -118,12 +118,10 @@ export class Judge {
     return sum;
   }
 
-  /** False if a match has another value than a number or null, or if none has the keys of the path. */
+  /** False if a match has another value than a number or null. */
   canSum(where: Condition, path: Path): boolean {
-    const exists = (at: Path, condition: string): boolean =>
-      this.#select('key', at, `${where('n')} AND field.kind ${condition} LIMIT 1`).length > 0;
-    if (exists(path, `NOT IN (${kinds.null}, ${kinds.number})`)) return false;
-    return exists(path, 'NOT NULL') || !exists(path.slice(0, 1), `> ${kinds.null}`);
+    const isOther = `field.kind NOT IN (${kinds.null}, ${kinds.number})`;
+    return this.#select('key', path, `${where('n')} AND ${isOther} LIMIT 1`).length === 0;
   }
 
   /** Whether no tuple has a list or a record at this path. The judge cannot sort those. */

@@ -7,12 +7,7 @@ import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
 import { comparePositions } from '../../partition/store/field-order.ts';
-import {
-  type NoNumber,
-  noNumbers,
-  summandIn,
-  summandInScanned,
-} from '../../partition/store/numbers.ts';
+import { type Summand, summandIn, summandInScanned } from '../../partition/store/numbers.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import { rowBytes, skippedRowBytes } from './comparison-costs.ts';
 import { FirstMatches } from './first-matches.ts';
@@ -73,9 +68,8 @@ export class Search implements SlicedSearch {
   #found = new Uint8Array(0);
   /** For each match, its number in the field `summed`. A sum could not forget one without rounding errors. */
   #numbers = new Float64Array(0);
-  /** For each match without a number: its place in `noNumbers`, from 1. */
-  #lacks = new Uint8Array(0);
-  readonly #largeNumbers = new Map<Row, bigint>();
+  /** The values that do not fit into `#numbers`. */
+  readonly #otherSummands = new Map<Row, Summand>();
   /** Number of matches. */
   count = 0;
   /** Number of tuples with the right state that were read. */
@@ -143,26 +137,19 @@ export class Search implements SlicedSearch {
   sum(added: readonly Uint8Array[] = []): PartialSum {
     const { summed } = this.#query;
     const sum = new ExactSum();
-    const met = new Set<NoNumber | undefined>();
-    const add = (summand: number | bigint | NoNumber = 0): void => {
-      met.add(typeof summand === 'string' ? summand : undefined);
-      if (typeof summand !== 'string') sum.add(summand);
+    let hasOther = false;
+    const add = (summand: Summand): void => {
+      if (summand === 'other') hasOther = true;
+      else sum.add(summand ?? 0);
     };
     for (const tuple of added)
       add(summed && summandInScanned(tuple, offsets.scan(tuple), summed, this.#comparisons));
-    for (const row of this.#rows ?? []) add(this.#numberIn(row));
+    for (const row of this.#rows ?? []) add(this.#summandIn(row));
     const found = this.#found;
-    for (let row = 0; row < found.length; row += 1) {
-      const lack = this.#lacks[row] ?? 0;
-      if (found[row] === 1) add(lack > 0 ? noNumbers[lack - 1] : this.#numbers[row]);
-    }
-    for (const [row, number] of this.#largeNumbers) if (found[row] === 1) sum.add(number);
-    return {
-      ...sum.part,
-      ...(met.has('other') && { hasOther: true }),
-      ...((met.has(undefined) || met.has('null')) && { hasPath: true }),
-      ...(met.has('lacks-key') && { lacksPath: true }),
-    };
+    for (let row = 0; row < found.length; row += 1)
+      if (found[row] === 1) sum.add(this.#numbers[row] ?? 0);
+    for (const [row, summand] of this.#otherSummands) if (found[row] === 1) add(summand);
+    return hasOther ? { ...sum.part, hasOther } : sum.part;
   }
 
   /**
@@ -187,7 +174,7 @@ export class Search implements SlicedSearch {
       if (row === noRow) break;
       rows.push(row);
       // This counts the files that `sum` will read.
-      if (summed !== undefined) this.#numberIn(row);
+      if (summed !== undefined) this.#summandIn(row);
     }
     const isComplete = walk.isOver || (left === 0 && !walk.isCut) || rows.length >= max;
     this.#looked = walk.looked;
@@ -398,7 +385,7 @@ export class Search implements SlicedSearch {
       .map(({ row }) => row);
   }
 
-  #numberIn(row: Row): number | bigint | NoNumber {
+  #summandIn(row: Row): Summand {
     const { summed } = this.#query;
     return (summed && summandIn(this.#state.tuples, row, summed)) ?? 0;
   }
@@ -418,11 +405,10 @@ export class Search implements SlicedSearch {
     if (before === 1) this.#first?.delete(row);
     if (to > 0 && row >= this.#found.length) this.#grow();
     if (to === 1 && this.#query.summed !== undefined) {
-      const number = this.#numberIn(row);
-      this.#numbers[row] = typeof number === 'number' ? number : 0;
-      this.#lacks[row] = typeof number === 'string' ? noNumbers.indexOf(number) + 1 : 0;
-      if (typeof number === 'bigint') this.#largeNumbers.set(row, number);
-      else this.#largeNumbers.delete(row);
+      const summand = this.#summandIn(row);
+      this.#numbers[row] = typeof summand === 'number' ? summand : 0;
+      if (typeof summand === 'number') this.#otherSummands.delete(row);
+      else this.#otherSummands.set(row, summand);
     }
     if (before === to) return;
     this.#found[row] = to;
@@ -432,12 +418,10 @@ export class Search implements SlicedSearch {
 
   #grow(): void {
     const { rowCount } = this.#state.tuples.rows;
-    const [found, numbers, lacks] = [this.#found, this.#numbers, this.#lacks];
+    const [found, numbers] = [this.#found, this.#numbers];
     this.#found = new Uint8Array(rowCount);
     this.#found.set(found);
     this.#numbers = new Float64Array(this.#query.summed === undefined ? 0 : rowCount);
     this.#numbers.set(numbers);
-    this.#lacks = new Uint8Array(this.#numbers.length);
-    this.#lacks.set(lacks);
   }
 }

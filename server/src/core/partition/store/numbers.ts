@@ -21,19 +21,13 @@ export function numberIn(
   path: FieldPath,
 ): number | bigint | undefined {
   const summand = summandIn(tuples, row, path);
-  return typeof summand === 'string' ? undefined : summand;
+  return summand === 'other' ? undefined : summand;
 }
 
-/** Why a tuple has no number at a path. `absent`: the field in which the path begins is null or missing. */
-export const noNumbers = ['absent', 'null', 'lacks-key', 'other'] as const;
-export type NoNumber = (typeof noNumbers)[number];
+/** What a sum finds at a path. Undefined: null, or nothing. */
+export type Summand = number | bigint | 'other' | undefined;
 
-/** Like `numberIn`, but says why there is none. */
-export function summandIn(
-  tuples: TupleStore,
-  row: Row,
-  path: FieldPath,
-): number | bigint | NoNumber {
+export function summandIn(tuples: TupleStore, row: Row, path: FieldPath): Summand {
   return summandInScanned(tuples.scanWith(row, [path], offsets), offsets, path, tuples.comparisons);
 }
 
@@ -42,13 +36,10 @@ export function summandInScanned(
   scanned: FieldOffsets,
   path: FieldPath,
   meter: Meter,
-): number | bigint | NoNumber {
-  if (!locate(path, bytes, scanned, meter))
-    return path.field < scanned.arity && bytes[scanned.start(path.field)] !== StoredTag.NULL
-      ? 'lacks-key'
-      : 'absent';
+): Summand {
+  if (!locate(path, bytes, scanned, meter)) return undefined;
   const kind = bytes[located.start];
-  if (kind === StoredTag.NULL) return 'null';
+  if (kind === StoredTag.NULL) return undefined;
   return kind === StoredTag.INT || kind === StoredTag.FLOAT
     ? numberAt(bytes, located.start)
     : 'other';

@@ -19,8 +19,6 @@ export class CountCall extends SearchCall {
   #count = 0;
   readonly #sum = new ExactSum();
   #hasOther = false;
-  #hasPath = false;
-  #lacksPath = false;
 
   constructor(
     ports: CallPorts,
@@ -49,8 +47,6 @@ export class CountCall extends SearchCall {
     if (sum !== undefined) {
       this.#sum.addPart(sum);
       this.#hasOther ||= sum.hasOther === true;
-      this.#hasPath ||= sum.hasPath === true;
-      this.#lacksPath ||= sum.lacksPath === true;
       return this.#sumAnswer();
     }
     if (this.#request.explains !== true) return { kind: 'counted', count: this.#count };
@@ -60,15 +56,8 @@ export class CountCall extends SearchCall {
 
   /** Semantics 3.41: a sum that left out these matches would look right. */
   #sumAnswer(): Answer {
-    const field = `field ${this.#request.summed?.text}`;
-    if (this.#hasOther) {
-      const message = `${field} of a match is not a number; store amounts as numbers, such as cents, or narrow the template`;
-      return invalid('FIELD_MISMATCH', 'field', message);
-    }
-    if (this.#lacksPath && !this.#hasPath) {
-      const message = `no match has ${field}; correct the path, or store null where a record has no value`;
-      return invalid('FIELD_MISMATCH', 'field', message);
-    }
-    return { kind: 'aggregated', value: encodeValue(this.#sum.value) };
+    if (!this.#hasOther) return { kind: 'aggregated', value: encodeValue(this.#sum.value) };
+    const message = `field ${this.#request.summed?.text} of a match is not a number; store amounts as numbers, such as cents, or narrow the template`;
+    return invalid('FIELD_MISMATCH', 'field', message);
   }
 }

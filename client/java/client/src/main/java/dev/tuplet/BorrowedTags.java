@@ -10,6 +10,7 @@ import dev.tuplet.v1.GetRequestOrBuilder;
 import dev.tuplet.v1.ReadRequestOrBuilder;
 import dev.tuplet.v1.TakeRequestOrBuilder;
 import dev.tuplet.v1.Value;
+import dev.tuplet.v1.WatchClaimRequestOrBuilder;
 import dev.tuplet.v1.WriteRequestOrBuilder;
 import java.util.List;
 import java.util.stream.Stream;
@@ -64,7 +65,10 @@ final class BorrowedTags {
           template.getAlternativesList().stream()
               .map(
                   each -> each.getMatchersCount() == 0 ? UNKNOWN : each.getMatchers(0).getActual());
-      case GetRequestOrBuilder _, CountRequestOrBuilder _, AggregateRequestOrBuilder _ ->
+      case GetRequestOrBuilder _,
+          CountRequestOrBuilder _,
+          AggregateRequestOrBuilder _,
+          WatchClaimRequestOrBuilder _ ->
           Stream.empty();
       default -> Stream.of(UNKNOWN);
     };

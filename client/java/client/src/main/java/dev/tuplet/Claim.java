@@ -474,6 +474,18 @@ public final class Claim<T extends Record> implements AutoCloseable {
         });
   }
 
+  /** A debounced put has started this job over. If it was cancelled, so is its next run. */
+  void keepCancel() {
+    if (ending().isPresent()) return;
+    var request = WatchClaimRequest.newBuilder().setClaim(version);
+    try {
+      space.call(request.setWait(Values.duration(Duration.ZERO)));
+    } catch (TupletException error) {
+      if (TupletException.has(error, "JOB_CANCELLED")) space.cancel(id());
+      if (!TupletException.has(error, "CLAIM_LOST", "TUPLE_DELETED")) throw error;
+    }
+  }
+
   /** The report of a handler that has returned these results. */
   Report.Builder completion(List<? extends Record> results) {
     checkCount(results);

@@ -57,19 +57,21 @@ public abstract sealed class Grid extends Reads permits Space {
    *
    * <p>A {@link Write} with a delay, which can be zero, debounces a job. It never waits: the record
    * changes at once, and the job starts over after the delay. A run that has begun finishes first,
-   * with the old tuple.
+   * with the old tuple. If a handler puts its own job after a cancel, the next run is cancelled
+   * too, and the call fails with {@code JOB_CANCELLED}.
    */
   public void put(Record tuple) {
     var space = (Space) this;
     var write = space.checked(tuple);
-    Scopes.checkNotCancelledJob(write.tuple());
-    if (Origins.mustReadFirst(space, write.tuple())) {
-      space.transact(tx -> tx.put(tuple));
-      return;
+    var steps = Scopes.HANDLER.get();
+    boolean mayBeOwnJob = steps != null && write.delay() != null;
+    if (Origins.mustReadFirst(space, write.tuple())) space.transact(tx -> tx.put(tuple));
+    else {
+      var put = write.encodePut(record -> Origins.encodeAlone(space, record));
+      long id = commit(Change.newBuilder().setPut(put)).getWritten().getTupleId();
+      mayBeOwnJob = mayBeOwnJob && steps.claim.id() == id;
     }
-    var put = write.encodePut(record -> Origins.encodeAlone(space, record));
-    var written = commit(Change.newBuilder().setPut(put)).getWritten();
-    if (Write.of(tuple).delay() != null) Scopes.checkNotOwnJob(written.getTupleId());
+    if (mayBeOwnJob) steps.claim.keepCancel();
   }
 
   /**

@@ -3,7 +3,6 @@ package dev.tuplet;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -97,23 +96,6 @@ final class Scopes {
     } catch (ClassNotFoundException absent) {
       return null;
     }
-  }
-
-  /** A handler that puts its own tag after a cancel could start its job over. */
-  static void checkNotCancelledJob(Record tuple) {
-    var claim = HANDLER.get() == null ? null : HANDLER.get().claim;
-    if (claim == null || !claim.loss.isDone()) return;
-    var tag = Values.encodeTuple(tuple).getFieldsList().stream().findFirst();
-    if (tag.equals(Optional.of(claim.stored.getTuple().getFields(0))))
-      throw claim.loss.join().here();
-  }
-
-  /** Warns if a handler has put the tuple with this id, and that is its own job. */
-  static void checkNotOwnJob(long id) {
-    if (HANDLER.get() == null || HANDLER.get().claim.id() != id) return;
-    warnOnce(
-        "a handler has started its own job over with space.put, which also undoes a cancel;"
-            + " call tx.put in claim.complete instead");
   }
 
   /** Logs a warning that would otherwise repeat for each job. */

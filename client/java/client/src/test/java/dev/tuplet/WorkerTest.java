@@ -102,20 +102,34 @@ class WorkerTest extends ServerTestBase {
   }
 
   @Test
-  void aCancelledJobCountsUntilItsHandlerEndsAndCannotStartOver() throws Exception {
+  void aHandlerThatPutsItsOwnJobDoesNotUndoACancel() throws Exception {
+    space.define(Definition.of("poll").key("1").unique());
+    var polls = Template.of("poll", String.class);
+    var put = new CompletableFuture<String>();
+    Handler<Tuple> handler =
+        claim -> {
+          space.cancel(claim.id());
+          var next = Write.of(claim.tuple()).delay(Duration.ofHours(1));
+          put.complete(assertThrows(TupletException.class, () -> space.put(next)).reason());
+          return List.of();
+        };
+    space.write(Tuple.of("poll", "feed"));
+    try (var worker = space.worker(polls, handler)) {
+      assertEquals("JOB_CANCELLED", put.get());
+      until(() -> space.count(polls) == 0);
+    }
+  }
+
+  @Test
+  void aCancelledJobCountsUntilItsHandlerEnds() throws Exception {
     space.define(Definition.of("print").key("1").concurrencyPerKey(1));
     var jobs = Template.of("print", "hall", Long.class);
     var running = new CompletableFuture<Claim<Tuple>>();
-    var put = new CompletableFuture<String>();
     var mayEnd = new CompletableFuture<List<Tuple>>();
     Handler<Tuple> handler =
         claim -> {
           running.complete(claim);
-          var results = mayEnd.join();
-          if (claim.lost().isPresent())
-            put.complete(
-                assertThrows(TupletException.class, () -> space.put(claim.tuple())).reason());
-          return results;
+          return mayEnd.join();
         };
     space.writeMany(List.of(Tuple.of("print", "hall", 0), Tuple.of("print", "hall", 1)));
     try (var worker = space.worker(jobs, WorkerOptions.defaults().concurrency(2), handler)) {
@@ -125,7 +139,6 @@ class WorkerTest extends ServerTestBase {
       long ready = space.count(jobs, State.READY);
       mayEnd.complete(List.of());
       assertEquals(List.of(Optional.empty(), 1L), List.of(next, ready));
-      assertEquals("JOB_CANCELLED", put.get());
       until(() -> space.count(jobs) == 0);
     }
   }
