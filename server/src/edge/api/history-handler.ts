@@ -16,7 +16,7 @@ import * as contract from '@tuplet/proto/contract';
 import type { HistoryPage, PageRequest } from '../../node/calls/history-page.ts';
 import { queryFingerprint } from '../../node/calls/router/context/cursors.ts';
 import type { RoutedSpace, SpaceDirectory } from '../../node/calls/router/context/routing.ts';
-import { type Failure, isFailure } from '../../schema/failure.ts';
+import { type Failure, isFailure, partlyDone } from '../../schema/failure.ts';
 import type { HistoryQuery } from '../../schema/gen/coordination.ts';
 import type { FinishedJob, JobOutcome } from '../../schema/gen/results.ts';
 import { reasonText } from '../../schema/job-reasons.ts';
@@ -101,7 +101,9 @@ export function historyHandler(
     const page = await pageAfterElection(ports, wanted).finally(() =>
       clients.splice(clients.indexOf(client), 1),
     );
-    if (isFailure(page)) throw new RejectedError(page);
+    // NO_LEADER would tell the client that nothing has happened, and its retry would count too few.
+    if (isFailure(page))
+      throw new RejectedError(removed > 0 && page.reason === 'NO_LEADER' ? partlyDone(page) : page);
     // Only an empty page can be the result of a template that never matches.
     const checked = page.jobs.length + removed === 0 ? template : null;
     const mismatch = await new Promise<Failure | undefined>((done) =>
