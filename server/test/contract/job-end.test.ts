@@ -241,7 +241,7 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
   const { node, space } = await startHouse(t);
   await space.define('job', { key: 1, unique: true });
   await space.writeMany(
-    ['taken', 'cancelled', 'replaced', 'transacted'].map((how) => ['job', how]),
+    ['taken', 'cancelled', 'replaced', 'debounced', 'transacted'].map((how) => ['job', how]),
   );
   const [isHeld, hold] = event();
   const release = async (_: unknown, claims: readonly Claim<unknown>[]): Promise<void> => {
@@ -249,7 +249,7 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
     await Promise.all(claims.map((claim) => claim.release()));
     hold();
   };
-  const first = space.worker(job, release, { batch: 4, onDead, deadlineMs: 60_000 });
+  const first = space.worker(job, release, { batch: 5, onDead, deadlineMs: 60_000 });
   await isHeld;
   await node.advance(61_000);
   t.is(await space.takeIfExists(['job', 'taken']), undefined);
@@ -257,9 +257,10 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
   t.is(await space.cancel(['job', 'cancelled'], { reason: 'enough' }), 0);
   t.is(await space.transact((tx) => tx.takeIfExists(['job', 'transacted'])), undefined);
   await space.put(['job', 'replaced']);
+  await space.put(['job', 'debounced'], { delayMs: 0 });
   space.worker(job, () => {}, { onDead: (_, __, { ending }) => [['ended', ending?.cause ?? '']] });
   while ((await space.count(job)) > 0);
-  t.deepEqual(await space.readMany(ended), Array(4).fill(['ended', 'late']));
+  t.deepEqual(await space.readMany(ended), Array(5).fill(['ended', 'late']));
 });
 
 test('fair sharing keeps the place of a job that waits for a worker with onDead [5.27, 7.11]', async (t) => {

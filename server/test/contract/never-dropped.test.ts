@@ -464,7 +464,7 @@ test('a transaction cannot take a job with steps after it has changed its fields
   await (await debited(space)).release();
   for (const change of [
     (tx: Transaction) => tx.update(ann, { note: 'new' }, { keepSteps: true }),
-    (tx: Transaction) => tx.put(payout),
+    (tx: Transaction) => tx.put(Payout({ ...payout, note: 'new' })),
     (tx: Transaction) => tx.put(payout, { delayMs: 0 }),
   ]) {
     const taken = await space.transact((tx) => {

@@ -46,8 +46,10 @@ const features: Record<string, (moment: Moment) => boolean> = {
 
 const impossible = new Set([
   // A unique key has only one job, which never waits for another one.
-  'order + unique keys',
-  'order + debouncing',
+  ...['order', 'fairness', 'weights'].flatMap((name) => [
+    `${name} + unique keys`,
+    `${name} + debouncing`,
+  ]),
   // The model cannot know whether a failed transaction has counted (semantics 7.9).
   'rate + failed conditions',
   'rate + quotas',

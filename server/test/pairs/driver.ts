@@ -12,7 +12,16 @@ import {
   t,
 } from '@tuplet/client';
 import { accounts, HeldWorker, type JobTuple, pay } from './held-worker.ts';
-import { type Claim, cannotBeUndone, isCancellable, isLeaving, type Job, Model } from './model.ts';
+import {
+  type Claim,
+  canBeReplaced,
+  cannotBeUndone,
+  hasUsedFields,
+  isCancellable,
+  isLeaving,
+  type Job,
+  Model,
+} from './model.ts';
 import {
   type Operation,
   type Options,
@@ -51,7 +60,7 @@ export async function run({ settings, operations }: Program, observe: Observer):
   try {
     await client.admin.createSpace('jobs', { keepDone: '1d', spread: !settings.isTogether });
     const space = client.space('jobs');
-    await space.define('job', toDefinition(settings));
+    await space.define('job', toDefinition(driver.model.settings));
     await space.define('account', { fields: { id: t.int, sum: t.int }, key: 'id', unique: true });
     await space.define('signal', { key: 1 });
     await space.writeMany(accounts.map((account) => ['account', account, 0]));
@@ -255,17 +264,17 @@ class Driver {
 
   async #write(number: number, version: Version): Promise<Affected> {
     const { model } = this;
-    // The call would wait, and operations run one after the other.
-    if (model.settings.isUnique && model.matches(version).some(isLeaving)) return undefined;
+    const [old] = model.settings.isUnique ? model.matches(version) : [];
+    if (hasCancelledRun(old)) return undefined;
     const write = this.#space.write(
-      tupleOf({ ...version, number, revision: number }),
+      tupleOf({ ...version, number: old?.number ?? number, revision: number }),
       writeOptions(version),
     );
-    const isDuplicate = model.settings.isUnique && model.matches(version).length > 0;
+    const isDuplicate = old !== undefined && (!isLeaving(old) || cannotBeUndone(old));
     equal(await succeeds(write, 'KEY_EXISTS'), !isDuplicate);
-    if (isDuplicate) return model.matches(version);
-    model.write(number, version);
-    return model.jobs.slice(-1);
+    if (old === undefined) model.write(number, version);
+    else if (!isDuplicate) model.put(number, { ...version, debounces: 'yes' });
+    return old ? [old] : model.jobs.slice(-1);
   }
 
   async #changeByKey(
@@ -276,17 +285,19 @@ class Driver {
     const { model } = this;
     const jobs = model.matches(version);
     const [job] = jobs;
-    const isBusy = job?.claim || jobs.some(isLeaving);
-    const waits = how === 'deleteKey' ? job?.claim : isBusy && version.debounces === 'no';
-    if (!model.settings.isUnique || waits) return undefined;
+    const changesRun = version.debounces === 'no' && !jobs.some(isLeaving);
+    // The call would wait, and operations run one after the other.
+    const waits = job?.claim && (how === 'deleteKey' || changesRun);
+    if (!model.settings.isUnique || waits || hasCancelledRun(job)) return undefined;
     if (how === 'deleteKey') {
       equal(await this.#space.delete('job', [version.tenant, version.page]), jobs.length);
       model.delete(jobs);
       return jobs;
     }
     const tuple = tupleOf({ ...version, number: job?.number ?? number, revision: number });
-    if (job?.ending !== undefined && cannotBeUndone(job)) {
-      equal(await succeeds(this.#space.put(tuple, putOptions(version)), 'KEY_EXISTS'), false);
+    const refusal = job && refusalOf(job, changesRun);
+    if (refusal) {
+      equal(await succeeds(this.#space.put(tuple, putOptions(version)), refusal), false);
       return jobs;
     }
     if (how === 'put') await this.#space.put(tuple, putOptions(version));
@@ -305,7 +316,7 @@ class Driver {
   async #cancelAndWrite(number: number, version: Version): Promise<Affected> {
     const [job] = this.model.matches(version);
     if (!this.model.settings.isUnique || job === undefined || !isCancellable(job)) return undefined;
-    // The commit would wait until the job has started over.
+    // See `hasCancelledRun`.
     if (job.restart !== undefined) return undefined;
     const replaced = this.#space.transact(async (tx) => {
       equal(await tx.cancel(versionsOf(job)), 1);
@@ -323,8 +334,11 @@ class Driver {
     if (job.claim !== undefined) return undefined;
     const [, , , isUrgent, , text, priority] = tupleOf({ ...version, number, revision: number });
     const template = ['job', job.tenant, job.page, t.bool, job.number, t.string, t.int] as const;
-    ok(await this.#space.update(template, { 3: isUrgent, 5: text, 6: priority }));
-    this.model.update(number, job, version);
+    const options = { keepSteps: !version.isDelayed, keepLease: true };
+    const update = this.#space.update(template, { 3: isUrgent, 5: text, 6: priority }, options);
+    const isAllowed = options.keepSteps || !hasUsedFields(job);
+    equal(await succeeds(update, 'JOB_HAS_STEPS'), isAllowed);
+    if (isAllowed) this.model.update(number, job, version);
     return [job];
   }
 
@@ -535,6 +549,18 @@ class Driver {
   #meta({ number }: Job): TupleMeta | undefined {
     return metaOf(this.#stored.find((tuple) => tuple[4] === number));
   }
+}
+
+/** The model has room for only one next run of a job, and a cancelled one must stay. */
+function hasCancelledRun(job: Job | undefined): boolean {
+  return job?.restart?.isCancelled === true;
+}
+
+/** Why a put fails, if it does (semantics 15.6, 15.7, 15.14). */
+function refusalOf(job: Job, changesRun: boolean): string | undefined {
+  if (job.ending !== undefined && cannotBeUndone(job)) return 'KEY_EXISTS';
+  if (changesRun) return hasUsedFields(job) ? 'JOB_HAS_STEPS' : undefined;
+  return job.isDead && !canBeReplaced(job) ? 'KEY_EXISTS' : undefined;
 }
 
 /** Whether a take has found a job: it has claimed it, or ended it. */

@@ -44,6 +44,8 @@ export class HeldWorker {
       maxErrors: failuresMax,
       maxCrashes: failuresMax,
       onFailure: () => {},
+      // Each run decides anew which steps it has.
+      stepChanges: { added: ['*'] },
       ...(settings.hasTimeout && { claimTimeoutMs: times.claimMs }),
       ...(settings.hasDeadline && { deadlineMs: times.deadlineMs }),
       ...(settings.hasOnDead && {

@@ -37,6 +37,8 @@ export interface Job extends Version {
   /** When its delay, its pause before a retry, or its wait ends. */
   dueMs?: number | undefined;
   wait?: { readonly name: string; readonly count: number } | undefined;
+  /** The timeout of a wait that new fields have ended. */
+  keptDueMs?: number | undefined;
   deadlineMs?: number | undefined;
   ending?: 'cancelled' | 'late' | 'expired' | 'failed' | undefined;
   isDead: boolean;
@@ -72,7 +74,7 @@ const waits = {
 function fresh(writtenMs: number, dueMs: number) {
   const flags = { isDead: false, wasTaken: false, hadOnDead: false, isResuming: false };
   const none = { claim: undefined, wait: undefined, deadlineMs: undefined, ending: undefined };
-  const run = { restart: undefined, input: undefined, steps: {} };
+  const run = { restart: undefined, input: undefined, steps: {}, keptDueMs: undefined };
   return { ...flags, ...none, ...noFailures, ...run, writtenMs, dueMs };
 }
 
@@ -83,6 +85,11 @@ function hasSteps({ steps }: Job): boolean {
 /** Semantics 15.7: whether its run must finish before it starts over. */
 function mustFinish(job: Job): boolean {
   return job.claim !== undefined || job.ending !== undefined || hasSteps(job);
+}
+
+/** Semantics 7.9. */
+function skipsRate({ isResuming, ending }: Job): boolean {
+  return isResuming === true || ending !== undefined;
 }
 
 /** Semantics 5.27. */
@@ -97,7 +104,17 @@ export function isCancellable({ ending, restart }: Job): boolean {
   return ending === undefined || (restart !== undefined && !restart.isCancelled);
 }
 
-/** Semantics 15.6: whether a write or a put of its key waits until it has gone. */
+/** Semantics 15.6: whether a step has used its present fields. */
+export function hasUsedFields({ steps, input }: Job): boolean {
+  return input === undefined && Object.keys(steps).some((name) => name !== 'sleep');
+}
+
+/** Semantics 15.7: whether a next run can replace this one if it is dead. */
+export function canBeReplaced(job: Job): boolean {
+  return !hasUsedFields({ ...job, input: undefined }) && !(job.ending && job.hadOnDead);
+}
+
+/** Semantics 15.14: whether a write or a put of its key is its successor. */
 export function isLeaving(job: Job): boolean {
   return !isCancellable(job) && !job.isDead;
 }
@@ -123,7 +140,7 @@ export class Model {
   #nowMs = 0;
 
   constructor(settings: Settings) {
-    this.settings = settings;
+    this.settings = withoutRefused(settings);
   }
 
   state(job: Job): 'dead' | 'claimed' | 'waiting' | 'delayed' | 'ready' {
@@ -156,7 +173,7 @@ export class Model {
   /** Semantics 7.14. */
   define(options: Options): void {
     const { hasPriority, fairness } = this.settings;
-    this.settings = { ...this.settings, ...options };
+    this.settings = withoutRefused({ ...this.settings, ...options });
     if (hasPriority !== this.settings.hasPriority || fairness !== this.settings.fairness)
       for (const job of this.jobs) this.#rerun(job);
   }
@@ -165,6 +182,14 @@ export class Model {
   #rerun(job: Job): void {
     if (job.wait?.name === 'takeSignal')
       Object.assign(job, { wait: undefined, dueMs: undefined, isAwaited: true });
+  }
+
+  /** Semantics 15.6. */
+  #changeFields(job: Job): void {
+    this.#rerun(job);
+    if (!job.wait?.count || job.input !== undefined) return;
+    if (job.wait.name === 'waitForTwo') job.keptDueMs = job.dueMs;
+    Object.assign(job, { wait: undefined, dueMs: undefined });
   }
 
   matches({ tenant, page }: Pick<Version, 'tenant' | 'page'>): Job[] {
@@ -190,9 +215,9 @@ export class Model {
     }
     const old = { ...job };
     Object.assign(job, this.#contents(number, { ...version, isDelayed }));
-    if (debounces === 'no') {
+    if (debounces === 'no' && !isLeaving(job)) {
       if (!version.hasLease) job.leaseEndMs = old.leaseEndMs;
-      this.#rerun(job);
+      this.#changeFields(job);
     } else this.#debounce(job, old);
     this.#settle();
   }
@@ -200,7 +225,7 @@ export class Model {
   /** Semantics 3.12 and 15.6. */
   update(revision: number, job: Job, { isUrgent, isLarge, priority }: Version): void {
     Object.assign(job, { revision, isUrgent, isLarge, priority });
-    this.#rerun(job);
+    this.#changeFields(job);
     this.#settle();
   }
 
@@ -224,8 +249,7 @@ export class Model {
     const dueMs = this.#nowMs + (job.isDelayed ? times.delayMs : 0);
     job.restart = { sinceMs, dueMs: Math.min(dueMs, hasMax ? sinceMs + times.maxDelayMs : dueMs) };
     job.input ??= old;
-    if (!mustFinish(job)) Object.assign(job, fresh(sinceMs, job.restart.dueMs));
-    else if (job.isDead) this.#revive(job);
+    if (job.isDead || !mustFinish(job)) Object.assign(job, fresh(sinceMs, job.restart.dueMs));
     else this.#rerun(job);
   }
 
@@ -292,7 +316,7 @@ export class Model {
   /** A transaction takes a job, writes it again, and pays. Only a record keeps its place (15.5). */
   transact(number: number, job: Job, version: Version): void {
     this.balance += 1;
-    if (!job.isResuming) this.#takes.push({ key: this.#key(job), atMs: this.#nowMs });
+    if (!skipsRate(job)) this.#takes.push({ key: this.#key(job), atMs: this.#nowMs });
     if (this.settings.isUnique) {
       const dueMs = this.#nowMs + (version.isDelayed ? times.delayMs : 0);
       Object.assign(job, this.#contents(number, version), fresh(this.#nowMs, dueMs));
@@ -389,7 +413,7 @@ export class Model {
       if (deadlineMs <= this.#nowMs) this.#end(job, 'late');
       if (job.ending === undefined || claim.hasOnDead) {
         Object.assign(job, { claim, wasTaken: true, deadlineMs, hadOnDead: worker.hasOnDead });
-        if (!job.isResuming) this.#takes.push({ key: this.#key(job), atMs: this.#nowMs });
+        if (!skipsRate(job)) this.#takes.push({ key: this.#key(job), atMs: this.#nowMs });
       } else if (isReserved(job)) wanted = wanted.filter((other) => other !== job);
       else this.#turnAway(job);
       this.#settle();
@@ -413,7 +437,7 @@ export class Model {
   #canRun(job: Job): boolean {
     const isLimited =
       this.waitsForLimit(job, 'concurrency') ||
-      (!job.isResuming && this.waitsForLimit(job, 'rate'));
+      (!skipsRate(job) && this.waitsForLimit(job, 'rate'));
     return this.state(job) === 'ready' && !this.waitsForOrder(job) && !isLimited;
   }
 
@@ -479,7 +503,8 @@ export class Model {
     const { ending } = job;
     // A job that starts over, or whose lease has ended, does not wait.
     if (!this.#return(job) || job.ending !== ending) return;
-    Object.assign(job, { wait: { name, count }, dueMs: this.#nowMs + ms, ...noFailures });
+    const dueMs = (name === 'waitForTwo' && job.keptDueMs) || this.#nowMs + ms;
+    Object.assign(job, { wait: { name, count }, dueMs, keptDueMs: undefined, ...noFailures });
     job.isResuming = true;
     job.isAwaited = false;
     if (name === 'sleep') job.steps[name] = [];
@@ -525,7 +550,7 @@ export class Model {
   /** Returns a job as if no take had counted for it. */
   #refund(job: Job): void {
     const at = this.#takes.findLastIndex(({ key }) => key === this.#key(job));
-    if (!job.isResuming) this.#takes.splice(at, 1);
+    if (!skipsRate(job)) this.#takes.splice(at, 1);
     this.#return(job);
   }
 
@@ -545,6 +570,9 @@ export class Model {
   #die(job: Job): void {
     job.isDead = true;
     this.history.push(`${job.number} dead`);
+    const { restart } = job;
+    if (restart && !restart.isCancelled && canBeReplaced(job))
+      Object.assign(job, fresh(restart.sinceMs, restart.dueMs));
   }
 
   #remove(job: Job, outcome: string): void {
@@ -579,6 +607,13 @@ export class Model {
     job.wait = undefined;
     job.dueMs = undefined;
   }
+}
+
+/** `define` refuses the options that have no effect with a unique key. */
+function withoutRefused(settings: Settings): Settings {
+  if (!settings.isUnique) return settings;
+  const concurrency = settings.concurrency.filter((scope) => scope === 'total');
+  return { ...settings, isOrdered: false, fairness: 'none', concurrency };
 }
 
 function highest(jobs: readonly Job[], rank: (job: Job) => number): Job[] {

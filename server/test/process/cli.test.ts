@@ -294,7 +294,7 @@ test('define changes only the options that it names, and raises the version only
     const { out, said } = await tuplet(space, 'define', 'mail', ...options.split(' '));
     t.is(out.split('\n')[1]?.replace(/ +/g, ' '), `mail ${row}`, said.join());
   };
-  const key = '--key 1,2.id --unique';
+  const key = '--key 1,2.id';
   await defines(
     `${key} --fair --weight a=3 --priority 3`,
     `1 ${key} --fair --weight a=3 --priority 3`,

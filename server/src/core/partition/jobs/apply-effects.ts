@@ -17,19 +17,19 @@ import {
   cancelJob,
   commitStep,
   completeJob,
-  currentJob,
   debounceJob,
   deleteTuple,
   finishClaim,
   interruptJob,
   keepOrigin,
+  noticeDeadline,
   outcomeOf,
   reconsiderStep,
   reconsiderWait,
   startOver,
   takeTuple,
 } from './job-life.ts';
-import type { JobParts } from './job-parts.ts';
+import { isReplayOf27, type JobParts } from './job-parts.ts';
 import { copyOfStep } from './steps.ts';
 
 /** Ends an intent, if it exists. `decidedAtMs` is on the clock of its home. */
@@ -108,8 +108,11 @@ function replace(state: JobParts, row: Row, effect: Effect, contents: NewTuple):
   const { rows } = tuples;
   const { kind, completes, delayMsMax, removesLease, succeeds } = effect;
   const old = tuples.kept(row);
+  // A late run must end as late, although no take has found it yet.
+  if (kind === 'debounce' && !completes && rows.state(row) !== 'dead' && !isReplayOf27(state))
+    noticeDeadline(state, row);
   // Semantics 15.14: streams see one job end and another one begin, although a worker may still have to undo the first.
-  if (succeeds) announceEnd(state, row, outcomeOf(currentJob(state, row).ending));
+  if (succeeds) announceEnd(state, row, outcomeOf(state.jobs.of(row).ending));
   if (completes) finishClaim(state, row);
   // Until its receipt arrives, a claimed tuple counts towards the load of its session.
   const { session, sequence } = state.jobs.of(row).claim ?? {};

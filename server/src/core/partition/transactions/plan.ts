@@ -477,8 +477,8 @@ export class Plan {
   /** The steps that the job of a draft keeps beside its new contents. */
   #stepsAfter({ row, kind, completes, cancels }: Draft): readonly Step[] {
     if (row === noRow || completes || kind === 'rewrite') return [];
-    const { tuples, jobs } = this.#state;
-    const job = jobs.of(row);
+    const { tuples } = this.#state;
+    const job = currentJob(this.#state, row);
     if (kind !== 'debounce') return job.steps;
     const finishes = tuples.rows.isClaimed(row) || mustFinish(job) || cancels !== undefined;
     const isCancelled = hasCancelledRun(this.#state, job) || cancels !== undefined;
