@@ -59,7 +59,7 @@ export const shopMutants: readonly Mutant[] = [
   one(
     'a history has a cancelled job as completed',
     life,
-    'state.finished.add(row, outcome, reason);',
+    'state.finished.add(row, outcome, ending?.reason);',
     "state.finished.add(row, 'completed');",
   ),
   one(

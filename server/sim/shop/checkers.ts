@@ -223,7 +223,10 @@ function checkStart(
 }
 
 /** Semantics 7.8, 7.9 and 7.13. */
-function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent[]): void {
+function checkLimits({ books, record, options }: ShopAtRest, events: readonly ShopEvent[]): void {
+  // A rate counts neither a claim that ends its job, nor one that no client has got.
+  const working = books.claims.filter(({ tuple }) => tuple.job?.cause === undefined);
+  const counted = new Set(working.map(({ tuple }) => `${tuple.id} ${tuple.revision}`));
   const groups = new Map<string, { readonly held: Set<TupleId>; readonly takes: number[] }>();
   for (const { kind, tag, key, tuple, timestampMs } of events) {
     const isMessage = tag === 'mail' || tag === 'text';
@@ -237,7 +240,7 @@ function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent
       continue;
     }
     group.held.add(tuple.id);
-    group.takes.push(timestampMs);
+    if (counted.has(`${tuple.id} ${tuple.revision}`)) group.takes.push(timestampMs);
     const recent = group.takes.filter((takenMs) => takenMs + messageRate.perMs > timestampMs);
     if (isMessage && group.held.size === atOnceMax)
       record.count('jobs reached a limit that tags share');
