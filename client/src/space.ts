@@ -508,7 +508,7 @@ export class Space {
    * ```
    *
    * Calls with a key reject with NO_UNIQUE_KEY unless `define` has given the tag a unique key. If the
-   * tuple is claimed or its job is ending, a put without `delayMs` waits, and rejects with TUPLE_BUSY after 5 s. If a
+   * tuple is claimed, a put without `delayMs` waits, and rejects with TUPLE_BUSY after 5 s. If a
    * handler puts its own job after a cancel, the next run is cancelled too, and the call rejects with JOB_CANCELLED.
    */
   put<const Fields extends GivenTuple>(

@@ -263,6 +263,14 @@ async def test_a_key_or_a_condition_is_normalized_as_at_a_write(space):
     assert await space.delete(Member, [" a", "ANN@x.org"]) == 1
 
 
+def test_a_condition_that_a_validator_would_replace_is_refused():
+    class Rating(BaseModel):
+        stars: Annotated[int, AfterValidator(lambda stars: min(stars, 5))]
+
+    with pytest.raises(TupletError, match="stores as 5"):
+        where(Rating, stars=50)
+
+
 async def test_a_handler_that_puts_its_own_job_does_not_undo_a_cancel(space):
     await space.define("poll", key=1, unique=True)
     has_put = asyncio.Event()

@@ -25,7 +25,7 @@ def check_borrowed(space: str, method: str, request: dict[str, Any]) -> None:
 
 
 def _changed_tags(method: str, request: dict[str, Any]) -> Iterator[Any]:
-    """Yields the Value of each tag, or None for any other change."""
+    """Yields a message that names each tag or counter, or None for any other change."""
     if method == "Write":
         yield from map(_tag_of, request["items"])
     elif method == "Commit":
@@ -42,6 +42,11 @@ def _changed_tags(method: str, request: dict[str, Any]) -> Iterator[Any]:
 
 
 def _tag_of(change: dict[str, Any]) -> Any:
+    if "delta" in change:
+        # One tag often has many counters, and a step can hold some of them.
+        pattern = change["template"].alternatives[0]
+        named = pattern.matchers[: min(2, change["field_index"])]
+        return type(pattern)(matchers=[each for each in named if each.HasField("actual")])
     if "tuple" in change:
         return next(iter(change["tuple"].fields), None)
     if "template" in change:

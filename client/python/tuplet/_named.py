@@ -56,7 +56,7 @@ def where(cls: type[T], /, **conditions: Any) -> Where[T]:
     """
     if not is_type(cls):
         raise TypeError(f"expected a dataclass or a Pydantic model, got {cls!r}")
-    fields = {position_of(cls, name): _compared(cls, name, x) for name, x in conditions.items()}
+    fields = {position_of(cls, name): _condition(cls, name, x) for name, x in conditions.items()}
     for position, condition in fields.items():
         check_condition(cls, position, condition)
     for name, each in conditions.items():
@@ -142,6 +142,19 @@ def as_key(tag: object, value: Any) -> Any:
     if isinstance(value, (list, tuple)) and len(value) == len(names):
         return [_compared(tag, name, each) for name, each in zip(names, value, strict=True)]
     return dumped(value) if is_model(tag) else value
+
+
+def _condition(cls: Any, name: str, value: Any) -> Any:
+    """With a fallback or a clamp, the stored value would match other tuples than the program means."""
+    stored = _compared(cls, name, value)
+    if type(value) in (str, int, float) and _folded(stored) != _folded(value):
+        text = f"{name} of {cls.__name__} cannot be {value!r}, which it stores as {stored!r}"
+        raise TupletError("FIELD_MISMATCH", text, "Pass the stored value.")
+    return stored
+
+
+def _folded(value: Any) -> Any:
+    return "".join(value.split()).casefold() if isinstance(value, str) else value
 
 
 def _compared(cls: Any, name: str, value: Any) -> Any:

@@ -86,6 +86,7 @@ class StoredSteps:
     def __init__(self, stored: Any, changes: StepChanges) -> None:
         job, renamed = stored.job, changes.get("renamed", {})
         self._key, self._added = idempotency_key_of(stored), changes.get("added", ())
+        self._branches_seconds = _BRANCHES_SECONDS * 2 ** min(stored.failures, 5)
         steps: dict[str, Any] = dict.fromkeys(job.begun_steps)
         steps |= {step.name: step for step in job.steps}
         # By the handler's name: the name in the job. An old one wins.
@@ -98,7 +99,8 @@ class StoredSteps:
             for name, old in self._names.items()
             # `on_dead` does not run the steps of the handler.
             if (not job.HasField("ending") or getattr(steps[old], "undoes", False))
-            and not getattr(steps[old], "inner", False)
+            # A step finishes after those inside it, so an unchanged handler reaches the last one.
+            and (not getattr(steps[old], "inner", False) or old == job.steps[-1].name)
             and not _is_listed(changes.get("removed", ()), old)
         }
         self._all_visited: tuple[asyncio.AbstractEventLoop, asyncio.Event] | None = None
@@ -138,16 +140,16 @@ class StoredSteps:
         self._all_visited = self._all_visited or (asyncio.get_running_loop(), asyncio.Event())
         if self._unvisited:
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._all_visited[1].wait(), _BRANCHES_SECONDS)
+                await asyncio.wait_for(self._all_visited[1].wait(), self._branches_seconds)
         if old := next(iter(self._unvisited.copy().values()), None):
             text = (
-                f"step {name!r} cannot begin, because the job has step {old!r}, which this handler"
-                " has not come to"
+                f"step {name!r} cannot begin, because the job has step {old!r}, which this run"
+                " has not reached"
             )
             fix = (
                 f"Give the worker step_changes with 'renamed': {{{old!r}: {name!r}}}, 'added':"
-                f" [{name!r}] or 'removed': [{old!r}]. If the handler has not changed, get what"
-                " decides its steps inside a step."
+                f" [{name!r}] or 'removed': [{old!r}]. 'removed' also fits a step that only some"
+                " runs reach."
             )
             raise TupletError("STEP_CHANGED", text, fix)
 

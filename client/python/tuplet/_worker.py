@@ -13,7 +13,7 @@ from typing import Any, Generic, TypeAlias, TypedDict
 
 from ._awaiting import all_awaited
 from ._claim import Batch, Claim, SyncBatch, SyncClaim, finished, whole
-from ._contract import CONTINUING, FULL, TupletError, log
+from ._contract import CONTINUING, FULL, TupletError, log, warn_once
 from ._failure import (
     POSTPONE_SECONDS,
     SLEPT,
@@ -179,7 +179,12 @@ class Worker:
         error = outcome if isinstance(outcome, BaseException) else None
         reason = error.reason if isinstance(error, TupletError) else ""
         if claim._is_suspended:
-            if not isinstance(error, (Suspended, asyncio.CancelledError)):
+            if reason:
+                warn_once(
+                    f"a call has failed with {reason} while its job began to wait, so a finally"
+                    " block may not have given back what it has borrowed"
+                )
+            elif not isinstance(error, (Suspended, asyncio.CancelledError)):
                 warn_of_suspension("has returned" if error is None else "has raised another error")
         elif claim._has_ended:
             if error is not None and not isinstance(error, Suspended) and not claim.lost:
@@ -222,7 +227,9 @@ class Worker:
             if error is claim._rejection and is_invalid:
                 failure = Failure(f"the results can never be stored: {failure}", retry=False)
             is_pause = failure.retry and failure.retry_in is not None
-            claim._end(is_shared and not is_pause, fail=failure._fields())
+            # This worker's `on_dead` would not know the job's steps either.
+            fields = failure._fields() | {"skips_end": reason == "STEP_CHANGED"}
+            claim._end(is_shared and not is_pause, fail=fields)
 
     def _completed(self, claim: Claim, error: TupletError | None) -> None:
         if error is None or error.reason in ("JOB_CANCELLED", "TUPLE_DELETED", *CONTINUING):

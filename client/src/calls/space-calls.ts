@@ -116,7 +116,7 @@ export class SpaceCalls {
     waitMs = 0,
     promise?: TakePromise<unknown>,
   ): Promise<Result> {
-    checkBorrowed({ kind: name, value: request } as CallRequestInit);
+    checkBorrowed(this.spaceName, { kind: name, value: request } as CallRequestInit);
     const timeoutMs = timeoutOf(options, waitMs);
     const call = new Call({ name, request, space: this.#address, waitMs, timeoutMs }, read);
     call.take = promise && {

@@ -479,14 +479,16 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     this.#link.ended?.(true);
   }
 
-  fail(reason: string, options?: FailOptions): Promise<void> {
+  /** Only workers pass `skipsEnd`. */
+  fail(reason: string, options?: FailOptions, skipsEnd = false): Promise<void> {
     if (this.postponement !== undefined) return this.release();
     const action = (): SettleAction => {
       this.#checkCaller(methods.fail);
       checkOptions(options, failChecks);
       if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
       const retryIn = toDuration(options?.retryInMs);
-      const value = { reason: shortReason(reason), retryIn, final: options?.retry === false };
+      const final = options?.retry === false;
+      const value = { reason: shortReason(reason), retryIn, final, skipsEnd };
       return { kind: 'fail', value };
     };
     return this.#endWith(methods.fail, action, options);

@@ -7,7 +7,7 @@ import { errorFor } from '../base/error.ts';
 import type { StepChanges } from '../base/options.ts';
 import type { Step, TupleMeta } from '../tuples/answers.ts';
 
-/** How long a new step waits for parallel branches of the handler to come to their stored steps, in ms. */
+/** How long a new step waits for parallel branches of the handler to reach their stored steps, in ms. Failures double it. */
 const branchesMs = 1_000;
 
 /** A step of an earlier attempt: see `Claim.steps`. */
@@ -50,7 +50,9 @@ export class StoredSteps {
     for (const [name, step] of this.#steps) {
       // `onDead` does not run the steps of the handler.
       const isOwn = ending === undefined || step?.undoes;
-      if (isOwn && !step?.inner && !isListed(changes.removed, name)) this.#unvisited.add(name);
+      // A step finishes after those inside it, so a handler that has not changed reaches the last one.
+      const isSkipped = step?.inner && step !== steps.at(-1);
+      if (isOwn && !isSkipped && !isListed(changes.removed, name)) this.#unvisited.add(name);
     }
   }
 
@@ -71,13 +73,16 @@ export class StoredSteps {
     if (this.#unvisited.size === 0 || this.#steps.has(name) || isListed(this.#changes.added, name))
       return;
     this.#allVisited ??= Promise.withResolvers();
-    const timer = setTimeout(this.#allVisited.resolve, branchesMs);
+    const timer = setTimeout(
+      this.#allVisited.resolve,
+      branchesMs * 2 ** Math.min(this.#meta?.failures ?? 0, 5),
+    );
     await this.#allVisited.promise;
     clearTimeout(timer);
     const [skipped] = this.#unvisited;
     if (skipped === undefined) return;
     const [old, now] = [JSON.stringify(skipped), JSON.stringify(name)];
-    const message = `step ${now} cannot begin, because the job has step ${old}, which this handler has not come to; give the worker stepChanges with renamed: { ${old}: ${now} }, added: [${now}] or removed: [${old}]; if the handler has not changed, get what decides its steps inside a step`;
+    const message = `step ${now} cannot begin, because the job has step ${old}, which this run has not reached; give the worker stepChanges with renamed: { ${old}: ${now} }, added: [${now}] or removed: [${old}]; removed also fits a step that only some runs reach`;
     throw errorFor('STEP_CHANGED', message);
   }
 

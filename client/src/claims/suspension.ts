@@ -3,7 +3,7 @@
  * can give back only what this run has borrowed. If a `catch` block may have acted elsewhere, the program gets a warning.
  */
 import { setImmediate } from 'node:timers';
-import { errorFor, type TupletError } from '../base/error.ts';
+import { errorFor, TupletError } from '../base/error.ts';
 import { warnOnce } from '../base/warn-once.ts';
 
 /** Watches a handler from the start of its wait until it has ended. */
@@ -41,6 +41,12 @@ export class Suspension {
 
   /** Call it when the handler has ended. `thrown` is undefined if it has returned. Giving back takes time. */
   handlerEnded(handler: object, thrown: unknown, hasBorrowed: boolean): void {
+    if (thrown instanceof TupletError && thrown !== this.error && !this.#hasCalled) {
+      warnOnce(
+        `a call has failed with ${thrown.reason} while its job began to wait, so a finally block may not have given back what it has borrowed`,
+      );
+      return;
+    }
     const isSlow = this.#isSlow && !hasBorrowed;
     const mayHaveActed = !this.#isRecognized && (isSlow || catches(handler, this.#method));
     if (thrown === this.error && !this.#hasCalled && !mayHaveActed) return;

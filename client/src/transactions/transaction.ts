@@ -156,8 +156,8 @@ export interface Transaction {
   cancel(target: Template | Named, options?: Pick<CancelOptions, 'reason'>): Promise<number>;
 
   /**
-   * Adds `delta` to a field of a matching tuple. It reads nothing, so it causes no conflict. If no tuple matches at
-   * the commit, the transaction rejects with CONDITION_FAILED. With `wait`, it waits for its turn instead, like `read`.
+   * Adds `delta` to a field of a matching tuple. It causes no conflict, unless a schema must check the sum. If no tuple
+   * matches at the commit, the transaction rejects with CONDITION_FAILED. With `wait`, it waits for its turn instead, like `read`.
    *
    * ```ts
    * tx.increment(Stock.where({ item, left: t.atLeast(1) }), 'left', -1, { wait: true });

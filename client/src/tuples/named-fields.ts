@@ -253,7 +253,11 @@ export class Naming implements Converter, Names {
           name,
           'has a function in a template; use a value, or a matcher such as t.atMost(40)',
         );
-      return this.#normalized(at + 1, conditions[name]) as Writable;
+      const [given, stored] = [conditions[name], this.#normalized(at + 1, conditions[name])];
+      // With a fallback or a clamp, the stored value would match other tuples than the program means.
+      if (typeof stored === typeof given && !Object.is(folded(stored), folded(given)))
+        this.#reject(name, `cannot be ${given}, because its schema stores that as ${stored}`);
+      return stored as Writable;
     });
     const used = fields.slice(0, fields.findLastIndex((field) => field !== t.any) + 1);
     return new Union([[this.tag, ...used, t.pad]], false, [this]);
@@ -366,4 +370,9 @@ function kindOf(matcher: Matcher<unknown>): Kind | 0 | undefined {
     default:
       return matcher === t.int ? Kind.INT : undefined;
   }
+}
+
+/** Strings that differ only in letter case and white space give the same result. */
+function folded(value: unknown): unknown {
+  return typeof value === 'string' ? value.replaceAll(/\s/g, '').toLowerCase() : value;
 }

@@ -222,7 +222,9 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
       return claim.release({ retryInMs: Math.ceil(Math.random() * busyRetryMs) });
     if (lacksRoom(error)) return claim.release({ retryInMs: postponeMs });
     this.#hasBatchFailed = error instanceof BatchFailure;
-    return claim.fail(messageOf(error), { retry: !isUseless(error) });
+    // This worker's `onDead` would not know the job's steps either.
+    const isChanged = error instanceof TupletError && error.reason === 'STEP_CHANGED';
+    return claim.fail(messageOf(error), { retry: !isUseless(error) }, isChanged);
   }
 
   /** Returns whether the error says that there is no room. */

@@ -8,7 +8,7 @@ const sentences = {
   deleted: () => 'a client has deleted its key',
   cancelled: () => 'a client has cancelled the job',
   'other-worker': () =>
-    'a debounced put has passed the job to another worker while a run was unfinished; start a worker whose template matches both the old and the new fields, then redrive the job',
+    'a put or write of its key has passed the job to another worker while a run was unfinished; start a worker whose template matches both the old and the new fields, then redrive the job',
   'timed-out': () => 'the claim has timed out',
   crashed: () => 'the worker’s session has ended',
   damaged: () => 'its file was damaged, and no replica had a copy',

@@ -88,3 +88,22 @@ for (const kind of ['cancel', 'delete'] as const)
     };
     t.deepEqual([await send(1), await send(1), await send(2)], [3, 3, 0]);
   });
+
+test('a cancelled job reaches onDead although the job that follows it expires [15.14]', async (t) => {
+  const { node, space } = await startHouse(t, {});
+  await space.define('report', unique);
+  await space.write(['report', 1, 'pdf']);
+  const first = space.worker(report, (_, claim) => claim.snooze(60_000), { onDead: () => {} });
+  await space.read(report, { states: ['delayed'] });
+  await first.close();
+  await space.cancel(report);
+  await space.write(['report', 1, 'xml']);
+  await space.cancel(report);
+  await space.write(['report', 1, 'csv'], { leaseMs: 1_000 });
+  await node.advance(2_000);
+  await using _worker = space.worker(report, () => [['done']], {
+    onDead: ([, , format]) => [['undone', format]],
+  });
+  t.truthy(await space.take(['undone', 'xml'], { waitMs: 10_000 }));
+  t.is(await space.count(['done']), 0);
+});

@@ -81,6 +81,22 @@ test('a handler fits if it looks a step up, skips an inner one, or comes to it i
   t.deepEqual(await Promise.all([claim.step('new', () => 4), slow]), [4, 3]);
 });
 
+test('a renamed step inside an unfinished one fails too [5.34]', async (t) => {
+  const space = await started(t, (claim) =>
+    claim.step('outer', () => claim.step('inner', () => 1).then(never)),
+  );
+  const claim = await space.claim(job);
+  const renamed = claim.step('outer', () => claim.step('renamed', never));
+  t.like(await t.throwsAsync(renamed), { reason: 'STEP_CHANGED' });
+});
+
+test('a job that does not fit its handler is dead, and onDead does not end it [5.34]', async (t) => {
+  const space = await started(t, charge);
+  const options = { maxErrors: 1, onDead: () => {}, onFailure: () => {} };
+  await using _worker = space.worker(job, (_, claim) => claim.step('pay', never), options);
+  t.truthy(await space.read(job, { states: ['dead'], waitMs: 20_000 }));
+});
+
 test('a renamed step of onDead fails too [5.34]', async (t) => {
   const space = await started(t, charge);
   const failure = Promise.withResolvers<unknown>();
@@ -141,6 +157,38 @@ for (const [way, borrow, giveBack] of [
     await space.read(job, { states: ['waiting'] });
     t.deepEqual(await space.take(['permit'], { waitMs: 10_000 }), ['permit']);
   });
+
+test('after its wait, a handler that has borrowed something cannot delete by id [5.35]', async (t) => {
+  const { space } = await startHouse(t);
+  const invoice = await space.write(['invoice']);
+  const refusal = Promise.withResolvers<unknown>();
+  await using _worker = space.worker(job, async (_, claim) => {
+    await space.write(['progress']);
+    await claim
+      .waitFor('answer', ['answer'])
+      .finally(() => space.delete(invoice).then(refusal.resolve, refusal.resolve));
+  });
+  await space.write(job);
+  t.like(await refusal.promise, { reason: 'JOB_SUSPENDED' });
+});
+
+test('finally increments only the records that its run has incremented [5.35]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.define('stock', { key: 1, unique: true });
+  const add = (item: string, amount: number) => space.increment(['stock', item, m.int], 2, amount);
+  const results = Promise.withResolvers<unknown>();
+  await using _worker = space.worker(job, async (_, claim) => {
+    await add('permits', -1);
+    await claim.step('hold', () => add('gpus', -1));
+    await claim
+      .waitFor('answer', ['answer'])
+      .finally(async () =>
+        results.resolve(await Promise.allSettled([add('permits', 1), add('gpus', 1)])),
+      );
+  });
+  await space.writeMany([['stock', 'permits', 2], ['stock', 'gpus', 2], job]);
+  t.like(await results.promise, [{ value: 2 }, { reason: { reason: 'JOB_SUSPENDED' } }]);
+});
 
 test('finally cannot give back what a step holds [5.35]', async (t) => {
   const { space } = await startHouse(t);

@@ -77,6 +77,35 @@ for (const way of ['sleep', 'waitFor'] as const)
     t.deepEqual(await advanceUntil(node, space.take(['due'])), ['due']);
   });
 
+test('a job that sleeps until one date keeps its other dates [15.6]', async (t) => {
+  const { space } = await startHouse(t);
+  await using _worker = space.worker(order, async (_, claim) => {
+    await claim.step('book', () => true);
+    await claim.sleep('due', { until: inAnHour() });
+  });
+  await space.write(['order', 1, 2, 0, new Date(0)]);
+  await space.read(order, { states: ['delayed'] });
+  t.like(await errorOf(space.update(order, { 4: inAnHour() })), hasSteps);
+});
+
+test('the date of a sleep that is over cannot move [15.6]', async (t) => {
+  const { node, space } = await startHouse(t, {});
+  await space.write(['order', 1, 2, 0, new Date(0)]);
+  const worker = space.worker(order, async (_, claim) => void (await claim.sleep('due', 1_000)));
+  await space.read(order, { states: ['delayed'] });
+  await worker.close();
+  await advanceUntil(node, space.read(order, { states: ['ready'] }));
+  t.like(await errorOf(space.update(order, { 4: inAnHour() })), hasSteps);
+  t.true(await space.update(order, { 2: 6 }));
+});
+
+test('an update of a tuple without a key must name its lease too [3.12]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['seat', 7, 'held'], { leaseMs: hourMs });
+  const sold = space.update(['seat', 7, 'held'], { 2: 'sold' });
+  t.like(await errorOf(sold), { reason: 'UPDATE_AMBIGUOUS' });
+});
+
 test('a wait follows the new fields of its job, and keeps its timeout [15.6]', async (t) => {
   const { node, space } = await startHouse(t, {});
   await using _worker = space.worker(['expense', m.int, m.string], async ([, id, boss], claim) => [

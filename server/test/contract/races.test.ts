@@ -12,6 +12,12 @@ test('the tuples of a take or claim that has lost a race return to the space [4.
   const { space } = await startHouse(t);
   const takes: (() => Promise<unknown>)[] = [
     () => space.take(tasks),
+    () => space.take(tasks).catch(() => {}),
+    () => {
+      const take = space.take(tasks);
+      take.catch(() => {});
+      return take;
+    },
     () => space.takeIfExists(tasks),
     () => space.takeMany(tasks),
     () => space.claim(tasks),
@@ -35,6 +41,8 @@ test('a take keeps its tuple if any race is open, or if the program awaits it [4
     (take) => Promise.race([take, never]),
     async (take) => await take,
     async (take) => take,
+    async (take) => await take.catch(() => {}),
+    (take) => Promise.race([take.catch(() => {}), never]),
     (take) => Promise.all([take]).then(([tuple]) => tuple),
   ];
   for (const [id, use] of uses.entries()) {

@@ -197,6 +197,15 @@ test('a run is skipped while the last one is unfinished, and dead tuples do not 
   await space.take(report);
 });
 
+test('a cancelled run does not hold the next one back [11.4]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.schedules.set('it', { every: 10_000 }, report);
+  await node.advance(15_000);
+  t.is(await space.cancel(report), 1);
+  await node.advance(30_000);
+  t.deepEqual(await space.takeMany(report), [report]);
+});
+
 test('a run is skipped while the worker of the last one saves its progress [11.4, 15.9]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.schedules.set('it', { every: 10_000 }, ['import', 0]);

@@ -468,6 +468,13 @@ testWithSpace('an entry that the schema strips can lead back to its list', async
   t.is((await space.read(Cart.where())).lines.length, 30);
 });
 
+test('a condition that its schema would replace is refused [7.19]', async (t) => {
+  const { space } = await startHouse(t);
+  const fields = { role: z.enum(['admin', 'guest']).catch('guest') };
+  const User = await space.define('user', { fields });
+  t.throws(() => User.where({ role: 'admn' as never }), { message: /stores that as guest/ });
+});
+
 test('a key or a condition is normalized by its schema, as at a write [7.19]', async (t) => {
   const { space } = await startHouse(t);
   const fields = { mail: z.string().toLowerCase(), team: z.string().trim().min(1) };

@@ -7,7 +7,7 @@ import { startRealTimeNode } from '../example.ts';
 import { runCommand } from '../process/command.ts';
 import { repositoryRoot } from '../repository.ts';
 
-const file = join(repositoryRoot, 'server/test/tools/export-0.17.0.ndjson');
+const file = join(repositoryRoot, 'server/test/tools/export-unmarked.ndjson');
 const lines = linesIn(file);
 
 function linesIn(path: string) {
@@ -29,7 +29,6 @@ test.after.always(async () => {
 test('an import reports everything that it skips', (t) => {
   t.is(imported.code, 0);
   t.regex(imported.out, /^16 tuples imported, 1 expired tuples skipped, 1 events of named readers/);
-  t.regex(imported.said.join('\n'), /shop: skipped the unsupported option index .* of score/);
 });
 
 test('imported spaces have their settings, quotas and definitions', async (t) => {

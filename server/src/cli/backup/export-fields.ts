@@ -90,8 +90,6 @@ const definition = object(
     split: flag,
     overtake: flag,
     version: count,
-    // Skipped with a warning. No answer depends on an index.
-    index: value,
   },
   'tags',
 );

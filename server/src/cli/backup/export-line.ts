@@ -23,8 +23,6 @@ import { checkFields, migrated } from './export-fields.ts';
 
 export interface ExportedDefinition extends Definition {
   readonly tags: readonly Writable[];
-  /** A file can declare an index. The import leaves it out, with a warning. */
-  readonly index?: unknown;
 }
 
 export type ExportLine =

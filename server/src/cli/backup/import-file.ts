@@ -244,13 +244,9 @@ async function writeCopies(
 /** A tag that has a definition keeps it, because programs may rely on it. */
 async function importDefinition(
   target: Space,
-  { tags, index, ...definition }: ExportedDefinition,
+  { tags, ...definition }: ExportedDefinition,
   { onWarning }: ImportOptions,
 ): Promise<void> {
-  if (index !== undefined)
-    onWarning?.(
-      `space ${target.name}: skipped the unsupported option index in the definition of ${tags.join(', ')}`,
-    );
   const present = definitionsWith(await target.definitions({ timeoutMs }), tags);
   if (present.length === 0)
     await target.define(tags as readonly string[], definition, { timeoutMs });

@@ -9,6 +9,7 @@ import {
   type Writable,
 } from '@tuplet/client';
 import { templateBytes } from '@tuplet/client/internal';
+import { durationMsMax } from '@tuplet/proto';
 import type { Command } from 'commander';
 import { exitCodes } from '../../base/exit-codes.ts';
 import { clientCommand, examples, type Session, withClient } from '../connection/client-command.ts';
@@ -234,7 +235,11 @@ async function stateText(client: Client, space: Space, tuple: Tuple): Promise<st
     }
     case 'waiting':
     case 'delayed': {
-      const left = ageText((job?.due?.toMilliseconds() ?? 0) - Date.now());
+      const leftMs = (job?.due?.toMilliseconds() ?? 0) - Date.now();
+      const left = ageText(leftMs);
+      // No program can ask for such a delay.
+      if (leftMs > 2 * durationMsMax && job?.wait === undefined)
+        return 'waits for room; `tuplet cluster status` names the limit to raise';
       if (job?.wait !== undefined) {
         const end = state === 'waiting' ? `, and times out in ${left}` : `, for ${left} more`;
         const text = waitText(job.wait) + (job.due === undefined ? '' : end);

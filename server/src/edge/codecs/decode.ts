@@ -534,9 +534,10 @@ export function settleItemOf({ claim, action }: contract.Settlement): SettleItem
 function outcomeOf(outcome: NonNullable<contract.Settlement['action']>): SettleItem['outcome'] {
   switch (outcome.kind) {
     case 'fail': {
-      const { reason, retryIn, final: isFinal } = outcome.value;
+      const { reason, retryIn, final: isFinal, skipsEnd } = outcome.value;
       const retryMs = retryIn === null ? undefined : durationMs(retryIn, 'fail.retry_in', 0);
-      return { kind: 'fail', reason: shortened(reason), retryMs, isFinal };
+      const failure = { kind: 'fail', reason: shortened(reason), retryMs, isFinal } as const;
+      return skipsEnd ? { ...failure, skipsOnDead: true } : failure;
     }
     case 'release': {
       const { retryIn, unstarted } = outcome.value;

@@ -225,12 +225,17 @@ export class Schedules {
     return isEarly || unfinished > 0 ? [next()] : [tuple, next()];
   }
 
-  /** Counts the tuples that are not dead. Undefined if that fails. */
+  /** Counts the tuples that hold a run back (semantics 11.4). Undefined if that fails. */
   async #count(space: SpaceRef, template: Uint8Array): Promise<number | undefined> {
     const answer = await this.#call({ kind: 'count', space, template, states: live });
     // The commit then reports why the tuple does not fit.
     if (isMismatch(answer)) return 0;
-    return answer.kind === 'counted' ? answer.count : undefined;
+    if (answer.kind !== 'counted') return undefined;
+    if (answer.count === 0) return 0;
+    const query = { template, states: ['ready'], max: endingMax, min: 1, waitMs: 0 } as const;
+    const ready = await this.#call({ kind: 'read', space, ...query });
+    if (ready.kind !== 'found') return undefined;
+    return answer.count - ready.tuples.filter(({ job }) => job?.cause !== undefined).length;
   }
 
   #call(request: Request): Promise<Answer> {
@@ -242,6 +247,9 @@ export class Schedules {
     });
   }
 }
+
+/** A run can pass so many equal jobs that are ending. */
+const endingMax = 100;
 
 /** What `#complete` returns if the run must be tried again. */
 const conflict = 'CONFLICT';

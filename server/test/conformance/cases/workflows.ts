@@ -1,9 +1,17 @@
 /** Cases for long jobs: steps, waits, and the ways in which they end early. */
 import { metaOf } from '@tuplet/client';
-import { allowMistake, done, type Features, job, template } from '../fixture.ts';
+import { allowMistake, done, type Features, type Fixture, job, template } from '../fixture.ts';
 
 const charge = { name: 'charge' };
 const undone = ['undone', 1];
+
+/** A job that has finished the step `pay`. */
+async function writePaidJob({ space }: Fixture): Promise<void> {
+  await space.write(job);
+  const claim = await space.claim(job);
+  await claim.step('pay', () => 'paid');
+  await claim.release();
+}
 
 export const workflowFeatures: Features = {
   steps: {
@@ -33,11 +41,16 @@ export const workflowFeatures: Features = {
       await f.expect([job], 'dead');
     },
 
+    async 'a job whose step was renamed without `stepChanges` is dead, without `onDead`'(_, f) {
+      await writePaidJob(f);
+      const client = await f.connect();
+      const worker = await client.create('worker', { template, maxErrors: 1, onDead: true });
+      await (await worker.run()).reject('claim.step', charge);
+      await f.expect([job], 'dead');
+    },
+
     async 'a step that `stepChanges` has renamed keeps its result'(t, f) {
-      await f.space.write(job);
-      const claim = await f.space.claim(job);
-      await claim.step('pay', () => 'paid');
-      await claim.release();
+      await writePaidJob(f);
       const client = await f.connect();
       const stepChanges = { renamed: { pay: 'charge' } };
       const worker = await client.create('worker', { template, stepChanges });

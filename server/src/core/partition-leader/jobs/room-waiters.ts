@@ -1,4 +1,4 @@
-/** Makes the jobs ready again that have given up their worker for lack of room, as soon as they fit (semantics 10.4). */
+/** Wakes jobs that wait for room without a worker, as soon as they fit (semantics 10.4). */
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Room, SettledClaim } from '../../../schema/gen/log.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
@@ -9,13 +9,13 @@ import { lackOfRoom, rejectionOfGrowth } from '../context/admission.ts';
 import { growthOfJobs } from '../context/growth.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 
-/** Pause between two looks at the room, in ms. The jobs that one look has woken can use their room meanwhile. */
+/** Pause between two checks, in ms. Woken jobs can use their room meanwhile. */
 const checkEveryMs = 1_000;
-/** How many jobs of a space one look considers, the longest waiting first. */
+/** Maximum number of jobs of a space in one check. The longest waiting come first. */
 const jobsPerCheckMax = 1_000;
 
 export class RoomWaiters {
-  /** Why jobs wait, for the alarm. It names the limit to raise. Undefined if none has to. */
+  /** Why jobs wait, for the alarm. It names the limit to raise. Undefined if no job is blocked. */
   problem: string | undefined;
   readonly #context: LeaderContext;
   #checkAtMs = 0;

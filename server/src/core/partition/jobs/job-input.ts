@@ -1,5 +1,12 @@
 /** Keeps the fields of a job and its steps together (semantics 15.6, 15.7). */
-import { encodeValue, equalBytes, FieldOffsets, StoredTag } from '@tuplet/proto';
+import {
+  decodeValue,
+  encodeValue,
+  equalBytes,
+  FieldOffsets,
+  StoredTag,
+  type Timestamp,
+} from '@tuplet/proto';
 import type { Step } from '../../../schema/gen/log.ts';
 import type { Row } from '../store/rows.ts';
 import { inputStep, type Job } from './job.ts';
@@ -10,10 +17,14 @@ const [oldOffsets, newOffsets] = [new FieldOffsets(), new FieldOffsets()];
 const nothing = encodeValue(null);
 
 /**
- * What new contents change. `order`: at most the priority. `date`: also timestamps, while the job waits until a date.
- * `input`: what its handler works on.
+ * What new contents change. `order`: at most the priority. `date`: also the timestamp until which the job waits.
+ * `input`: what its handler works on. `dated-input`: the same, with another timestamp.
  */
-export type FieldChange = 'order' | 'date' | 'input';
+export type FieldChange = 'order' | 'date' | 'input' | 'dated-input';
+
+export function isInput(change: FieldChange): boolean {
+  return change === 'input' || change === 'dated-input';
+}
 
 export function fieldChangeOf(
   { definitions, jobs }: Pick<JobParts, 'definitions' | 'jobs'>,
@@ -23,14 +34,20 @@ export function fieldChangeOf(
 ): FieldChange {
   const priority = definitions.ofRow(row)?.definition.priority;
   const { wait, redrivenWait } = jobs.of(row);
-  const isDated = wait?.untilMs !== undefined || redrivenWait?.isDated === true;
+  // Between a new date and the next wait, the job does not know which field it waits for.
+  const isAwaited = (value: Uint8Array): boolean =>
+    value[0] === StoredTag.TIMESTAMP &&
+    (redrivenWait?.isDated ||
+      Math.abs((decodeValue(value) as Timestamp).toMilliseconds() - (wait?.untilMs ?? NaN)) <= 1);
   const arity = Math.max(oldOffsets.scan(old).arity, newOffsets.scan(next).arity);
   let change: FieldChange = 'order';
   for (let field = 1; field < arity; field += 1) {
     const [one, other] = [fieldOf(old, oldOffsets, field), fieldOf(next, newOffsets, field)];
     if (equalBytes(one, 0, one.length, other, 0, other.length)) continue;
-    if (isDated && one[0] === StoredTag.TIMESTAMP) change = 'date';
-    else if (priority?.field !== field || priority.keys.length > 0) return 'input';
+    if (isAwaited(one)) change = change === 'order' ? 'date' : change;
+    else if (priority?.field === field && priority.keys.length === 0) continue;
+    else if (one[0] === StoredTag.TIMESTAMP) return 'dated-input';
+    else change = 'input';
   }
   return change;
 }
@@ -40,10 +57,16 @@ function fieldOf(tuple: Uint8Array, offsets: FieldOffsets, field: number): Uint8
   return field < offsets.arity ? tuple.subarray(offsets.start(field), offsets.end(field)) : nothing;
 }
 
-/** A step that has used the present fields of a job, if any. A sleep uses none, and an earlier run has its own copy. */
-export function stepOnFields({ steps }: Job): Step | undefined {
-  if (steps.some(({ name }) => name === inputStep)) return undefined;
-  return steps.find(({ wait }) => wait?.template !== '');
+/**
+ * A step that may have used the changed fields, if any. An earlier run has its own copy. A sleep can only have used a
+ * timestamp, and the present one begins again.
+ */
+export function stepOnFields({ steps, wait: present }: Job, change: FieldChange): Step | undefined {
+  if (!isInput(change) || steps.some(({ name }) => name === inputStep)) return undefined;
+  return steps.find(
+    ({ name, wait }) =>
+      wait?.template !== '' || (change === 'dated-input' && name !== present?.name),
+  );
 }
 
 /** Whether the next run can replace a dead one: it has no result that the job may hold, and no `onDead` must run. */

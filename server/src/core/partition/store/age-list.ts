@@ -37,11 +37,6 @@ export class AgeList {
     return this.#oldest;
   }
 
-  /** The newest tuple in any state, or `noRow`. `TupleRows.previous` returns the one before it. */
-  get youngest(): Row {
-    return this.#youngest;
-  }
-
   /** The oldest ready tuple, or `noRow`. */
   get oldestReady(): Row {
     return this.#readyFrom(this.#oldest);

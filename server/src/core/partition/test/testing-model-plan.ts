@@ -214,11 +214,7 @@ function isRefused(
   if (!('template' in action) && action.kind !== 'put') return false;
   if (Buffer.compare(contents?.bytes ?? tuple.bytes, tuple.bytes) === 0) return false;
   if (hasSteps(tuple) && !tuple.steps.some(({ name }) => name === inputStep)) return true;
-  return (
-    action.kind === 'update' &&
-    keyIn(tuple.bytes) !== undefined &&
-    (tuple.leaseEndMs ?? Infinity) < Infinity
-  );
+  return action.kind === 'update' && (tuple.leaseEndMs ?? Infinity) < Infinity;
 }
 
 export function canBeReplaced(tuple: ModelTuple): boolean {

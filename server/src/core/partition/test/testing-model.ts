@@ -419,7 +419,7 @@ export class StateModel {
 
   /** Makes a job ending. A run that was to follow will only end, too. */
   #interrupt(tuple: ModelTuple, cause: EndingCause, reason: string): void {
-    if (cause !== 'cancelled') tuple.restart = undefined;
+    if (cause !== 'cancelled' && inputsOf(tuple).length <= 1) tuple.restart = undefined;
     if (tuple.restart) tuple.restart.cancels ??= reason;
     if (tuple.ending !== undefined) return;
     tuple.ending = { cause, reason, hasBegun: false };

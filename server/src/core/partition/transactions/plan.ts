@@ -48,7 +48,14 @@ import {
 } from '../grid/key-checks.ts';
 import { updated } from '../grid/update.ts';
 import { cannotBeUndone } from '../jobs/job.ts';
-import { canBeReplaced, fieldChangeOf, stepOnFields, stepsWithInput } from '../jobs/job-input.ts';
+import {
+  canBeReplaced,
+  type FieldChange,
+  fieldChangeOf,
+  isInput,
+  stepOnFields,
+  stepsWithInput,
+} from '../jobs/job-input.ts';
 import {
   canBeTaken,
   claimExists,
@@ -238,12 +245,13 @@ export class Plan {
     return all.filter((old) => sharesKey(this.#state, this.#space, tuple, old));
   }
 
-  /** Semantics 11.4: whether a tuple of an earlier run is still there and not dead. The new run is then skipped. */
+  /** Semantics 11.4: whether a tuple of an earlier run is still there, and holds the new one back. That run is then skipped. */
   #isUnfinished(schedule: string): boolean {
     const { tuples, jobs, timestampMs } = this.#state;
     return [...jobs.scheduledBy(this.#space, schedule)].some(
       (row) =>
         tuples.rows.state(row) !== 'dead' &&
+        (!tuples.rows.isReady(row) || isCancellable(jobs.of(row)) || isReplayOf27(this.#state)) &&
         (tuples.rows.leaseEndMs(row) > timestampMs || tuples.rows.outlastsLease(row)),
     );
   }
@@ -289,19 +297,20 @@ export class Plan {
 
   /** Semantics 15.6: rejects new contents that the steps of a job may not fit. */
   #usedByStep(draft: Draft): Obstacle | undefined {
-    const step = this.#changesRun(draft) && stepOnFields(this.#state.jobs.of(draft.row));
-    return step && this.#changesInput(draft) ? veto(rejected('has-steps', step.name)) : undefined;
+    if (!this.#changesRun(draft)) return undefined;
+    const job = this.#state.jobs.of(draft.row);
+    if (job.steps.length === 0) return undefined;
+    const step = stepOnFields(job, this.#change(draft));
+    return step && veto(rejected('has-steps', step.name));
   }
 
   /** Semantics 3.12: rejects an update that may be meant to outlast the lease of its record. */
   #unsaidLease(draft: Draft): Obstacle | undefined {
-    const { tuples, definitions } = this.#state;
     const { row, contents, removesLease } = draft;
     if (!this.#changesRun(draft) || (contents?.leaseMs ?? removesLease) !== undefined)
       return undefined;
-    const expires =
-      tuples.rows.leaseEndMs(row) < Infinity && definitions.ofRow(row)?.keys !== undefined;
-    return expires && this.#changesInput(draft) ? veto(rejected('has-lease')) : undefined;
+    const expires = this.#state.tuples.rows.leaseEndMs(row) < Infinity;
+    return expires && isInput(this.#change(draft)) ? veto(rejected('has-lease')) : undefined;
   }
 
   /** Whether a change reaches the present run of a stored tuple from outside its claim. */
@@ -310,9 +319,9 @@ export class Plan {
     return !this.#isForRead && !isReplayOf27(this.#state);
   }
 
-  #changesInput({ row, contents }: Draft): boolean {
+  #change({ row, contents }: Draft): FieldChange {
     const old = this.#state.tuples.bytesOf(row);
-    return fieldChangeOf(this.#state, row, old, contents?.bytes ?? old) === 'input';
+    return fieldChangeOf(this.#state, row, old, contents?.bytes ?? old);
   }
 
   /** Semantics 15.14: whether a job is ending, and will be dead because no worker can undo its steps. */

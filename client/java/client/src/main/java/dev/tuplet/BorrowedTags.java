@@ -7,6 +7,7 @@ import dev.tuplet.v1.ChangeJobsRequestOrBuilder;
 import dev.tuplet.v1.CommitRequestOrBuilder;
 import dev.tuplet.v1.CountRequestOrBuilder;
 import dev.tuplet.v1.GetRequestOrBuilder;
+import dev.tuplet.v1.Increment;
 import dev.tuplet.v1.ReadRequestOrBuilder;
 import dev.tuplet.v1.TakeRequestOrBuilder;
 import dev.tuplet.v1.Value;
@@ -55,7 +56,7 @@ final class BorrowedTags {
             case WRITE -> tagOf(change.getWrite().getTuple());
             case PUT -> tagOf(change.getPut().getTuple());
             case DELETE -> Stream.of(change.getDelete().getTag());
-            case INCREMENT -> tagsOf(change.getIncrement().getTemplate());
+            case INCREMENT -> Stream.of(counterOf(change.getIncrement()));
             case UPDATE -> tagsOf(change.getUpdate().getTemplate());
             // Its read was checked.
             case TAKE -> Stream.empty();
@@ -72,6 +73,15 @@ final class BorrowedTags {
           Stream.empty();
       default -> Stream.of(UNKNOWN);
     };
+  }
+
+  /** One tag often has many counters, and a step can hold some of them. */
+  private static Value counterOf(Increment increment) {
+    var name = Value.newBuilder();
+    increment.getTemplate().getAlternatives(0).getMatchersList().stream()
+        .limit(Math.min(2, increment.getFieldIndex()))
+        .forEach(matcher -> name.getListValueBuilder().addValues(matcher.getActual()));
+    return name.build();
   }
 
   private static Stream<Value> tagOf(dev.tuplet.v1.Tuple tuple) {

@@ -66,7 +66,7 @@ final class Committer {
         long sentNanos = System.nanoTime();
         conflict = conflictOf(() -> commit(run));
         if (conflict == null) return result;
-        // A worker's commit can wait for room indefinitely, so that time does not count.
+        // A worker's commit can wait for room, so that time does not count.
         if (leave != null) startNanos += System.nanoTime() - sentNanos;
       } catch (Transaction.Discarded discarded) {
         // The function can also have used a transaction around this one.

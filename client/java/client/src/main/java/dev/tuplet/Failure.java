@@ -81,7 +81,9 @@ public final class Failure extends RuntimeException {
     var encoded =
         ClaimFailure.newBuilder()
             .setReason(reason)
-            .setFinal(failure.isFinal || error instanceof Misuse);
+            .setFinal(failure.isFinal || error instanceof Misuse)
+            // This worker's onDead would not know the job's steps either.
+            .setSkipsEnd(TupletException.has(error, "STEP_CHANGED"));
     if (failure.retryIn != null) encoded.setRetryIn(Values.duration(failure.retryIn));
     return encoded.build();
   }

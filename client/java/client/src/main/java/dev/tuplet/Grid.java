@@ -84,7 +84,7 @@ public abstract sealed class Grid extends Reads permits Space {
 
   /**
    * Atomically sets fields of the one match, and returns false if there is none. Its other fields
-   * stay, and a job continues as it was. Fields, template and wait are as in {@link #increment}.
+   * stay, and a job keeps its state. Fields, template and wait are as in {@link #increment}.
    *
    * <p>Fails with {@code UPDATE_AMBIGUOUS} if several tuples match or the record has a lease, and
    * with {@code JOB_HAS_STEPS} if a step has run with the old fields: see {@link UpdateOptions}.

@@ -8,7 +8,7 @@ import java.util.stream.Stream;
 
 /**
  * How the steps of a handler differ from those that older jobs have stored. Without it, a new step
- * fails with {@code STEP_CHANGED} in a job with a step that the handler has not come to.
+ * fails with {@code STEP_CHANGED} in a job with a step that the run has not reached.
  *
  * <pre>{@code
  * StepChanges.none().renamed("charge", "charge card").added("check fraud").removed("fax", "mail *")

@@ -57,7 +57,7 @@ final class Steps {
 
   Steps(Claim<?> claim) {
     this.claim = claim;
-    stored = new StoredSteps(claim.stored.getJob());
+    stored = new StoredSteps(claim.stored.getJob(), claim.stored.getFailures());
   }
 
   /** Runs a step with one call for all claims that have not finished it. */
@@ -269,6 +269,14 @@ final class Steps {
   /** Warns if a suspended handler has gone on. {@code thrown} is null if it has returned. */
   void handlerEnded(Throwable thrown) {
     if (!isSuspended || thrown instanceof Postponed && !hasRefused) return;
+    if (thrown instanceof TupletException error) {
+      Scopes.warnOnce(
+          "a call has failed with "
+              + error.reason()
+              + " while its job began to wait, so a finally block may not have given back what it"
+              + " has borrowed");
+      return;
+    }
     Scopes.warnOnce(
         "the handler of "
             + Values.decode(claim.stored.getTuple().getFields(0))

@@ -30,14 +30,20 @@ final class StoredSteps {
   private final CompletableFuture<Void> allVisited = new CompletableFuture<>();
   private volatile StepChanges changes = StepChanges.none();
 
-  StoredSteps(Job job) {
+  private final long branchesMs;
+
+  StoredSteps(Job job, int failures) {
+    branchesMs = BRANCHES_MS << Math.min(failures, 5);
     for (var step : job.getStepsList()) all.put(step.getName(), step);
     for (var name : job.getBegunStepsList()) all.put(name, null);
     all.forEach(
         (name, step) -> {
           // onDead does not run the steps of the handler.
           boolean isOwn = !job.hasEnding() || step != null && step.getUndoes();
-          if (isOwn && (step == null || !step.getInner())) unvisited.add(name);
+          // A step finishes after those inside it, so an unchanged handler reaches the last one.
+          boolean isSkipped =
+              step != null && step.getInner() && step != job.getStepsList().getLast();
+          if (isOwn && !isSkipped) unvisited.add(name);
         });
   }
 
@@ -64,16 +70,15 @@ final class StoredSteps {
   /** Returns the error STEP_CHANGED if a step without a result must not run, and otherwise null. */
   TupletException refusal(String name) {
     if (skipped() == null || all.containsKey(name) || changes.isAdded(name)) return null;
-    allVisited.completeOnTimeout(null, BRANCHES_MS, TimeUnit.MILLISECONDS).join();
+    allVisited.completeOnTimeout(null, branchesMs, TimeUnit.MILLISECONDS).join();
     var old = skipped();
     if (old == null) return null;
     return new TupletException(
         "STEP_CHANGED",
-        "step \"%s\" cannot begin, because the job has step \"%s\", which this handler has not come to"
+        "step \"%s\" cannot begin, because the job has step \"%s\", which this run has not reached"
             .formatted(name, old),
         ("Give the worker stepChanges with renamed(\"%2$s\", \"%1$s\"), added(\"%1$s\") or"
-             + " removed(\"%2$s\"). If the handler has not changed, get what decides its steps"
-             + " inside a step.")
+             + " removed(\"%2$s\"). removed also fits a step that only some runs reach.")
             .formatted(name, old),
         true);
   }
