@@ -175,7 +175,7 @@ export class LoadedTuples {
   /** Unlike a put, an update does not wait for a job that is ending. */
   #update(tx: Transaction, tuple: Row, values: Row): void {
     const key = Object.fromEntries(this.#key.map(({ name }) => [name, tuple[name]]));
-    // No step can have used a column that the tuple has never had.
+    // A load only fills columns, so jobs continue as they were.
     const options = { keepLease: true, keepSteps: true };
     tx.update((this.#type as TupleType<Row>).where(key), values as never, options);
   }
