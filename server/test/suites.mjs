@@ -29,6 +29,21 @@ const torture = `${node} server/dist/torture/main.js`;
 /** New seeds find more than repeated ones. */
 const newSeed = `--seed ${Math.floor(Date.now() / 1_000)}`;
 
+/** Random searches for bugs. Each commit gets the one of its turn, and the suite `long` runs them for hours. */
+const searches = [
+  `${sim} --world node --seeds 2 ${newSeed}`,
+  `${sim} --world partition --seeds 2`,
+  `${sim} --world partition --profile shop --seeds 2`,
+  // Seed 3 has a long outage.
+  `${sim} --world cluster --seeds 4`,
+  // Seed 2 has the shop.
+  `${sim} --world cluster --profile splits --seeds 2`,
+  `${sim} --world cluster --profile waiting --seeds 2`,
+  `${torture} --nodes 3 --clients 6 --operations 600`,
+  `${fuzz} --minutes 0.6`,
+  `${fuzz} --memory`,
+];
+
 /** The steps of a suite are shell commands. They run in order, also after one has failed. */
 export const suites = {
   core: {
@@ -84,19 +99,11 @@ export const suites = {
     steps: [ava('server/dist/test/{guides,recipes,documents}')],
   },
   simulator: {
-    about: 'simulated faults, the checkers themselves, and the cases of etcd-io/raft',
+    about: 'Raft under simulated faults, the checkers themselves, and the cases of etcd-io/raft',
     needs: [],
     steps: [
       ava('server/dist/{sim,torture}', 'server/dist/test/raft-conformance'),
       `${sim} --world raft --seeds 200 ${newSeed}`,
-      `${sim} --world node --seeds 2 ${newSeed}`,
-      `${sim} --world partition --seeds 2`,
-      `${sim} --world partition --profile shop --seeds 2`,
-      // Seed 3 has a long outage.
-      `${sim} --world cluster --seeds 4`,
-      // Seed 2 has the shop.
-      `${sim} --world cluster --profile splits --seeds 2`,
-      `${sim} --world cluster --profile waiting --seeds 2`,
     ],
   },
   cluster: {
@@ -104,16 +111,10 @@ export const suites = {
     needs: ['OpenSSL', 'Go'],
     steps: [ava('server/dist/test/{cluster,linearizable}')],
   },
-  torture: {
-    about: 'one short round in which three real nodes and their clients are killed under load',
-    needs: [],
-    steps: [`${torture} --nodes 3 --clients 6 --operations 600`],
-  },
-  fuzz: {
-    about:
-      'generated calls of every RPC, at their limits, against three real nodes, and the accounts of memory',
+  searches: {
+    about: 'one short simulation, round of torture or run of the fuzzer, in turns',
     needs: ['Linux'],
-    steps: [`${fuzz} --minutes 0.6`, `${fuzz} --memory`],
+    steps: [searches[turn % searches.length]],
   },
   operators: {
     about: 'backups, TLS, moves, rolling upgrades and a full disk, with real nodes',
@@ -172,8 +173,7 @@ export const suites = {
       ...['raft', 'storage', 'node', 'partition', 'cluster'].map(
         (world) => `${sim} --world ${world} --minutes 10 ${newSeed}`,
       ),
-      // Seed 2 has the shop.
-      `${sim} --world cluster --profile splits --seeds 2`,
+      ...searches,
       `${sim} --world cluster --profile waiting --minutes 10 ${newSeed}`,
       `${torture} --rounds 20 ${newSeed}`,
       `${torture} --rounds 20 --nodes 3 ${newSeed}`,

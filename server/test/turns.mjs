@@ -33,12 +33,12 @@ function conformance(setup, language) {
 
 const pages = ['guides/code-blocks', 'recipes/recipes', 'guides/fragments', 'guides/examples'];
 
-/** The shell command of each turn. One should need about two minutes of CPU time. */
+/** The shell command of each turn. One should need about a minute of CPU time. */
 export const turns = [
-  ...divide(8, 'TEST_SETUP=three-nodes ava', [...testsIn('contract'), ...testsIn('layout')]),
-  ...divide(9, 'TEST_SETUP=churning ava', testsIn('contract')),
+  ...divide(16, 'TEST_SETUP=three-nodes ava', [...testsIn('contract'), ...testsIn('layout')]),
+  ...divide(19, 'TEST_SETUP=churning ava', testsIn('contract')),
   // These clusters run on real time, and a starved one loses its links.
-  ...divide(3, 'TEST_SETUP=churning ava --concurrency 1', pages),
+  ...divide(4, 'TEST_SETUP=churning ava --concurrency 1', pages),
   ...['one-partition', 'churning'].flatMap((setup) =>
     ['TypeScript', 'Python', 'Java'].map((language) => conformance(setup, language)),
   ),

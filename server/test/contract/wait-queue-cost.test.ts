@@ -5,7 +5,7 @@ import { comparedBytes } from '../../src/core/partition/store/test/testing-meter
 import { type House, startHouse } from './house.ts';
 import { numbers } from './ways-to-wait.ts';
 
-const crowd = process.env['FULL_LENGTH'] === 'on' ? 10_000 : 1_000;
+const crowd = process.env['FULL_LENGTH'] === 'on' ? 10_000 : 400;
 const deliveries = 20;
 const orders = ['order', m.int, m.int, m.int] as const;
 

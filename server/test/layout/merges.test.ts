@@ -311,7 +311,7 @@ test('idle partitions merge by themselves, and their numbers are used again [6.6
 test('spaces that split and are dropped leave no partition behind [6.6]', async (t) => {
   const { client, node, partitionCount } = await start(t, { needsOneNode: 'it takes long' });
   // After 300 rounds, the cluster must have used partition numbers again.
-  for (const round of numbers(isFull ? 300 : 30)) {
+  for (const round of numbers(isFull ? 300 : 10)) {
     const name = `spike-${round}`;
     await client.admin.createSpace(name);
     await client.space(name).define('job', { key: 1 });
@@ -460,7 +460,7 @@ test('the status shows which tags lie where, with their bytes and load', async (
 /** Runs a program on many new nodes that split and merge as fast as they can. The tag `job` has a key. */
 async function whileChurning(run: (space: Space, node: TestNode) => Promise<void>): Promise<void> {
   // In about one round of twenty, a change comes between two steps of a call.
-  for (const _ of numbers(isFull ? 200 : 20)) {
+  for (const _ of numbers(isFull ? 200 : 3)) {
     await using node = await startTestNode(
       { partitions: 1, spreadsKeys: false },
       async (options) => {

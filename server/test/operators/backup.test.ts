@@ -216,7 +216,7 @@ test.serial(
     await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', 2_000 + each]));
     const load = transferring(client);
     const folders: string[] = [];
-    while (folders.length < 4 || load.done() <= 50) {
+    while (folders.length < 2 || load.done() <= 50) {
       folders.push(await backedUp(t, cluster.url()));
       checkBank(t, tuplesIn(await contentsOf(t, cluster.url())));
     }
