@@ -99,6 +99,15 @@ test('the date of a sleep that is over cannot move [15.6]', async (t) => {
   t.true(await space.update(order, { 2: 6 }));
 });
 
+test('an update that keeps a lease survives a restart [3.12]', async (t) => {
+  const first = await startHouse(t, {});
+  await first.space.write(['seat', 7, 'free'], { leaseMs: hourMs });
+  await first.space.update(['seat', 7, 'free'], { 2: 'held' }, { keepLease: true });
+  await first.node.close();
+  const { space } = await startHouse(t, { disk: first.node.disk });
+  t.is(await space.count(['seat', 7, 'held']), 1);
+});
+
 test('an update of a tuple without a key must name its lease too [3.12]', async (t) => {
   const { space } = await startHouse(t);
   await space.write(['seat', 7, 'held'], { leaseMs: hourMs });

@@ -160,7 +160,6 @@ function changeOf(
     }
     case 'update': {
       const { template, fields, keepSteps, leaseChange } = change.value;
-      const isRemoved = leaseChange?.kind === 'removeLease';
       return {
         kind: 'update',
         template: required(template, `${at}.template`),
@@ -170,7 +169,8 @@ function changeOf(
           leaseChange?.kind === 'lease'
             ? durationMs(leaseChange.value, `${at}.lease`, 1)
             : undefined,
-        removesLease: leaseChange?.value === true ? isRemoved : undefined,
+        removesLease: (leaseChange?.kind === 'removeLease' && leaseChange.value) || undefined,
+        keepsLease: (leaseChange?.kind === 'keepLease' && leaseChange.value) || undefined,
       };
     }
     case 'cancel': {

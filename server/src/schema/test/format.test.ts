@@ -28,7 +28,7 @@ import { packRecord } from '../../node/storage/file-store.ts';
 import { serverReason } from '../job-reasons.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '28 f6562b681784ae2e';
+const pinned = '28 b92f4be6f760430d';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {

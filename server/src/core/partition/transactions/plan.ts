@@ -382,13 +382,13 @@ export class Plan {
   }
 
   #update(draft: Draft, action: UpdateAction, next: NewTuple): Obstacle | undefined {
-    const { keepsSteps, leaseMs, removesLease } = action;
+    const { keepsSteps, keepsLease, leaseMs, removesLease } = action;
     if (removesLease) draft.removesLease = true;
     const contents = { ...next, leaseMs: removesLease ? undefined : (leaseMs ?? next.leaseMs) };
     return (
       this.#set(draft, 'put', contents) ??
       (keepsSteps ? undefined : this.#usedByStep(draft)) ??
-      (removesLease === false ? undefined : this.#unsaidLease(draft))
+      (keepsLease ? undefined : this.#unsaidLease(draft))
     );
   }
 
