@@ -170,7 +170,7 @@ test('tuples that a client takes and never acknowledges cannot fill the server [
   await isFull(t, space.write(['job', 5]), told);
 });
 
-test('more tuples than the whole quota are not worth a retry, also for a worker [10.10]', async (t) => {
+test('more tuples than twice the quota are not worth a retry, also for a worker [10.10]', async (t) => {
   const { space } = await limited(t, { maxTuples: 2 });
   await space.write(['job', 1]);
   const failures: string[] = [];
@@ -179,7 +179,7 @@ test('more tuples than the whole quota are not worth a retry, also for a worker 
       failures.push((error as TupletError).reason);
       resolve();
     };
-    const results = [1, 2, 3, 4].map((each) => ['result', each]);
+    const results = [1, 2, 3, 4, 5, 6].map((each) => ['result', each]);
     const worker = space.worker(['job', m.int], () => results, { onFailure });
     t.teardown(() => worker.close());
   });

@@ -117,7 +117,8 @@ test('the results of work can use twice the quota, and are never too fast [10.10
   t.is(rejectionWith(2, { tuples: 2, hasJob: true }), undefined);
   t.is(rejectionWith(3, { tuples: 2, hasJob: true }), 'SPACE_FULL');
   t.is(rejectionWith(3, { tuples: 2, hasJob: false, isAwaited: true }), 'SPACE_FULL');
-  t.is(rejectionWith(0, { tuples: 3, hasJob: true }), 'REQUEST_TOO_LARGE');
+  t.is(rejectionWith(0, { tuples: 3, hasJob: true }), undefined);
+  t.is(rejectionWith(0, { tuples: 5, hasJob: true }), 'REQUEST_TOO_LARGE');
   t.is(rejectionWith(2, { tuples: 1, hasJob: false }), 'SPACE_FULL');
 });
 
