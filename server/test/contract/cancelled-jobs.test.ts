@@ -107,3 +107,15 @@ test('a cancelled job reaches onDead although the job that follows it expires [1
   t.truthy(await space.take(['undone', 'xml'], { waitMs: 10_000 }));
   t.is(await space.count(['done']), 0);
 });
+
+test('a put does not wait for the claim of a job whose deadline has just passed [15.14]', async (t) => {
+  const { node, space } = await startHouse(t, {});
+  await space.define('report', unique);
+  await space.write(['report', 1, 'pdf']);
+  const handler = Promise.withResolvers<void>();
+  await using _worker = space.worker(report, () => handler.promise, { deadlineMs: 1_000 });
+  await space.read(report, { states: ['claimed'] });
+  await node.advance(1_100);
+  await space.put(['report', 1, 'xml']).finally(handler.resolve);
+  t.deepEqual(await space.get('report', 1), ['report', 1, 'xml']);
+});

@@ -226,7 +226,9 @@ export const gridFeatures: Features = {
       t.deepEqual(await aggregate(2), [0, null, null]);
       await f.space.writeMany([cy, dan, eve, fay]);
       t.deepEqual(await aggregate(2), [90, 10, 40]);
-      t.deepEqual(await aggregate(1), [0, 'cy', 'fay']);
+      const ofNames = (op: string) => client.call(op, { template: players, field: 1 });
+      t.deepEqual([await ofNames('min'), await ofNames('max')], ['cy', 'fay']);
+      await t.throwsAsync(ofNames('sum'), { message: /^FIELD_MISMATCH/ });
     },
   },
 };

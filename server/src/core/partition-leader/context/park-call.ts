@@ -1,6 +1,8 @@
 /** Parks a call until other calls or entries are out of its way. */
 import type { TupleId } from '../../../base/ids.ts';
 import type { Intent } from '../../../schema/gen/log.ts';
+import { interruption } from '../../partition/jobs/job-life.ts';
+import { noRow } from '../../partition/store/rows.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** How long a change waits for a tuple that a client has, in ms (semantics 3.17, 15.6). */
@@ -18,6 +20,15 @@ export function awaitClient(
   context.parked.park(tuple, resume, { untilMs, age: Number.POSITIVE_INFINITY });
   // The tuple's receipt can be one of the entries that wait.
   context.proposeWaiting();
+  // Semantics 15.14: a put need not wait for a late job. The partition learns the time only from an entry.
+  if (hasBecomeLate(context, tuple))
+    context.propose({ kind: 'expire', tuples: [] }, () => context.parked.unpark(tuple));
+}
+
+function hasBecomeLate({ state, ports }: LeaderContext, tuple: TupleId): boolean {
+  const row = state.tuples.rowOf(tuple);
+  if (row === noRow || interruption(state, row, state.timestampMs) !== undefined) return false;
+  return interruption(state, row, ports.timestampMs()) !== undefined;
 }
 
 /**
