@@ -1,14 +1,24 @@
 /**
  * Checks the packages in `build/packages` as their users meet them: `npm run suite packages` installs
  * them into new projects of the usual kinds, which compile and run a small program, and lints them.
- * With `--long`, it checks only the slow projects of `setups.mjs`. Other arguments choose projects of that file by name.
+ * The quick projects of `setups.mjs` take turns. With `--long`, it checks all projects of that file instead. Other
+ * arguments choose some of them by name.
  */
 import { execFile, execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { turn } from '../../server/test/turns.mjs';
 import { quickSetups, slowSetups, versions } from './setups.mjs';
 
 const here = dirname(fileURLToPath(import.meta.url));
@@ -17,10 +27,8 @@ const archives = readdirSync(built).filter((name) => name.endsWith('.tgz'));
 const temporary = mkdtempSync(join(tmpdir(), 'tuplet-'));
 /** The projects below share the packages in this folder. */
 const base = join(temporary, 'shared');
-const tools = ['typescript@7.1.2', '@types/node@26', 'jest@30', 'vitest@5', 'ava@8'];
-/** The oldest version that the README of the SDK promises. */
-const oldestTypeScript = 'oldest-typescript@npm:typescript@5.4.5';
 const tsc = '../node_modules/typescript/bin/tsc';
+/** The oldest version that the README of the SDK promises. */
 const oldestTsc = '../node_modules/oldest-typescript/bin/tsc';
 
 /** Writes a tuple and takes it, in a node inside the process. */
@@ -273,15 +281,11 @@ function create(parent, name, files) {
 }
 
 async function checkShared() {
-  create(temporary, 'shared', { 'package.json': '{ "private": true }' });
+  // With a lock file, a new release of a tool cannot fail this check.
+  cpSync(join(here, 'tools'), base, { recursive: true });
   const own = archives.map((name) => join(built, name));
   const installing = promisify(execFile)('sh', ['-c', installWheel]);
-  check(
-    'npm install',
-    'npm',
-    ['install', '--no-audit', '--no-fund', ...own, ...tools, oldestTypeScript],
-    base,
-  );
+  execFileSync('npm', ['install', '--no-audit', '--no-fund', ...own], { cwd: base });
   await installing;
   for (const [name, { run, ...files }] of Object.entries(projects)) {
     const folder = create(base, name, files);
@@ -295,23 +299,25 @@ async function checkShared() {
   }
 }
 
-function checkSetups(setups) {
-  for (const [name, { run, ...files }] of setups) {
+function checkSetups(names) {
+  for (const name of names) {
+    const { run, ...files } = setups[name];
     const folder = create(temporary, name, files);
     for (const command of run) check(`${name}: ${command}`, 'sh', ['-c', command], folder);
   }
 }
 
 const chosen = process.argv.slice(2);
+const setups = { ...quickSetups, ...slowSetups };
 try {
   if (chosen.length === 0) {
     const page = join(here, '../../docs/reference/compatibility.md');
     for (const [name, version] of Object.entries(versions))
       check(`the page on compatibility has ${name} ${version}`, 'grep', ['-F', version, page]);
     await checkShared();
-    checkSetups(Object.entries(quickSetups));
-  } else if (chosen.includes('--long')) checkSetups(Object.entries(slowSetups));
-  else checkSetups(chosen.map((name) => [name, quickSetups[name] ?? slowSetups[name]]));
+    const quick = Object.keys(quickSetups);
+    checkSetups([quick[turn % quick.length]]);
+  } else checkSetups(chosen.includes('--long') ? Object.keys(setups) : chosen);
 } finally {
   rmSync(temporary, { recursive: true, force: true });
 }

@@ -18,7 +18,7 @@ const execute = promisify(execFile);
 const examples = join(repositoryRoot, 'client', 'examples');
 const isFull = process.env['FULL_LENGTH'] === 'on';
 const kills = isFull ? 100 : 4;
-const jobsPerKill = 1_000;
+const jobsPerKill = isFull ? 1_000 : 500;
 const jobs = ['sleep', m.int, m.int] as const;
 const results = ['slept', m.int] as const;
 

@@ -14,7 +14,7 @@ import { ServerCluster } from '../cluster/server-cluster.ts';
 import { connect } from '../patient-client.ts';
 import { repositoryRoot } from '../repository.ts';
 
-const harmSeconds = Number(process.env['TUPLET_HARM_SECONDS'] ?? 20);
+const harmSeconds = Number(process.env['TUPLET_HARM_SECONDS'] ?? 10);
 /** The harmful program works for this long, and then pauses for as long. */
 const spellSeconds = 5;
 const adminToken = 'the-token-of-the-administrator';

@@ -2,10 +2,8 @@ import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process'
 import { resolve as resolvePath } from 'node:path';
 import { repositoryRoot } from '../repository.ts';
 
-const { TESTED_COMMAND: named = 'server/bin/tuplet.js' } = process.env;
-
-/** The `tuplet` program: that of the checkout, unless the variable TESTED_COMMAND names another. */
-export const tupletCommand: string = resolvePath(repositoryRoot, named);
+/** The `tuplet` program of the checkout. */
+export const tupletCommand: string = resolvePath(repositoryRoot, 'server/bin/tuplet.js');
 
 /** The result of a run of `tuplet`. */
 export interface Ended {

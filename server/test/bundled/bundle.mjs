@@ -1,0 +1,29 @@
+/** The compiled modules of the product and their libraries as one script. See `preload.mjs`. */
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { fileURLToPath } from 'node:url';
+import { constants, Script } from 'node:vm';
+
+export const root = fileURLToPath(new URL('../../../', import.meta.url));
+export const scriptFile = `${root}server/dist/bundle/modules.cjs`;
+/** V8's compiled code for the functions that a command or a server needs to start. */
+export const cacheFile = `${root}server/dist/bundle/modules.cache`;
+
+/** Whether the bundle has the module at this path. `cli/main` awaits at its top level, which a script cannot do. */
+export function isBundled(path) {
+  const inside = path.startsWith(root) ? path.slice(root.length) : '';
+  return (
+    /^(proto|client|server)\/dist\/src\/.*\.js$/.test(inside) &&
+    !/\/test\/|\.test\.js$|\/cli\/main\.js$|\/console\/page\//.test(inside)
+  );
+}
+
+/** Returns the script, and for each path a function that runs that module once and returns its exports. */
+export function loadBundle(cachedData) {
+  const script = new Script(readFileSync(scriptFile, 'latin1'), {
+    filename: scriptFile,
+    cachedData,
+    importModuleDynamically: constants.USE_MAIN_CONTEXT_DEFAULT_LOADER,
+  });
+  return { script, modules: script.runInThisContext()(createRequire(scriptFile)) };
+}
