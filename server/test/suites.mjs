@@ -22,6 +22,8 @@ export const probes = {
 
 /** The command that runs all test files below some folders. */
 const ava = (...folders) => `ava ${folders.map((each) => `'${each}/**/*.test.js'`).join(' ')}`;
+/** For tests that look at the files of modules, which CI otherwise replaces: see `bundled/preload.mjs`. */
+const unbundled = (command) => `NODE_OPTIONS= ${command}`;
 const node = 'node --enable-source-maps';
 const sim = `${node} server/dist/sim/main.js`;
 const fuzz = `${node} server/dist/test/fuzz/main.js`;
@@ -57,13 +59,16 @@ export const suites = {
   node: {
     about: 'storage, groups, routing, connections and the API, in one process',
     needs: ['OpenSSL'],
-    steps: [ava('server/dist/src/{node,edge,lifecycle}', 'server/dist/test/transport')],
+    steps: [
+      ava('server/dist/src/{node,edge}', 'server/dist/test/transport'),
+      unbundled(ava('server/dist/src/lifecycle')),
+    ],
   },
   contract: {
     about: 'the SDK for TypeScript, the semantics on one node, and pairs of features',
     needs: [],
     steps: [
-      ava('client/dist/src', 'server/dist/test/{sdk,pairs,layout}'),
+      unbundled(ava('client/dist/src', 'server/dist/test/{sdk,pairs,layout}')),
       `TEST_SETUP=one-partition ${ava('server/dist/test/contract')}`,
       // These tests exist only on a cluster.
       "TEST_SETUP=three-nodes ava server/dist/test/contract/wait-queue.test.js --match '*failover*'",

@@ -3,9 +3,9 @@ import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
-import { cacheFile, isBundled, loadBundle, root, scriptFile } from './bundle.mjs';
+import { cacheFile, grpcFile, isBundled, loadBundle, root, scriptFile } from './bundle.mjs';
 
-const paths = globSync(`${root}{proto,client,server}/dist/src/**/*.js`).filter(isBundled);
+const paths = globSync(`${root}{proto,client,server}/dist/src/**/*.js`).filter(isBundled).concat(grpcFile);
 const entries = paths
   .map((path) => JSON.stringify(path))
   .map((at) => `${at}: () => require(${at})`);

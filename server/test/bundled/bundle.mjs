@@ -9,8 +9,12 @@ export const scriptFile = `${root}server/dist/bundle/modules.cjs`;
 /** V8's compiled code for the functions that a command or a server needs to start. */
 export const cacheFile = `${root}server/dist/bundle/modules.cache`;
 
+/** Tests pass its objects to the product, which checks their classes. */
+export const grpcFile = createRequire(import.meta.url).resolve('@grpc/grpc-js');
+
 /** Whether the bundle has the module at this path. `cli/main` awaits at its top level, which a script cannot do. */
 export function isBundled(path) {
+  if (path === grpcFile) return true;
   const inside = path.startsWith(root) ? path.slice(root.length) : '';
   return (
     /^(proto|client|server)\/dist\/src\/.*\.js$/.test(inside) &&

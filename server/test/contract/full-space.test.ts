@@ -101,3 +101,11 @@ test('one worker drains a pipeline that grows, within its concurrency and twice 
   }
   t.deepEqual([most.handlers, most.tuples <= 8], [2, true]);
 });
+
+test('the results of a job cannot exceed twice a quota [10.10]', async (t) => {
+  const { space } = await filled(t, 4);
+  const claim = await space.claim(['order', m.int]);
+  const results = range(10).map((id) => ['parcel', id]);
+  t.like(await errorOf(claim.complete(results)), { reason: 'REQUEST_TOO_LARGE' });
+  t.is(await space.count(['parcel', m.int]), 0);
+});

@@ -638,14 +638,3 @@ both(
       'its clock stands still, so its writes are a burst, and a split loses their order',
   },
 );
-
-both('the results of a job cannot exceed twice a quota [10.10]', async (t, bed) => {
-  const { client, space, spread } = bed;
-  await spread();
-  await client.admin.setSpaceQuotas(jobs, { maxTuples: 100 });
-  await space.write(['job']);
-  const results = numbers(250).map((key) => ['item', key, 0]);
-  const claim = await space.claim(['job']);
-  t.like(await t.throwsAsync(claim.complete(results)), { reason: 'REQUEST_TOO_LARGE' });
-  t.is(await space.count(items), 0);
-});

@@ -2,6 +2,7 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { inspect } from 'node:util';
 import { connect, t as m, type Space } from '@tuplet/client';
 import { partitionOfId } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
@@ -212,7 +213,9 @@ test('the churn makes and undoes each kind of cut, and no tuple is lost [6.17]',
     await space.writeMany(tags.flatMap((tag) => numbers(20).map((id) => [tag, id])));
     const lineage = () => present(map, 'the node has started').lineage;
     const kinds = new Map<number, readonly string[]>();
-    while (lacking.size > 0 && lineage().layout < 100) {
+    for (let rounds = 0; lacking.size > 0 && lineage().layout < 100; rounds += 1) {
+      if (rounds > 2_000 + 200 * lineage().layout)
+        return t.fail(`the churn has stopped: ${inspect([map?.pendingChange, lineage().splits])}`);
       t.is(await advanceUntil(node, space.count([m.string, m.int])), 60);
       const { splits, merges } = lineage();
       for (const [at, { layout, cut }] of splits.entries())

@@ -308,7 +308,9 @@ export class Model {
       const allowed = this.#next(false, this.jobs.filter(isWanted));
       const ending = allowed.find((job) => job.ending && ended.includes(job));
       if (ending === undefined) return allowed;
-      this.#turnAway(ending);
+      // The take may end the later matches in the same commit.
+      const found = ended.filter((job) => job.ending && isWanted(job) && this.#canRun(job));
+      for (const job of found) if (this.jobs.includes(job)) this.#turnAway(job);
       this.#settle();
     }
   }
