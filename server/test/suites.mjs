@@ -1,4 +1,5 @@
 /** The suites of tests. `npm run suite` lists them. The folder of a test decides its suite. */
+import { fuzz, newSeed, node, sim, torture } from './searches.mjs';
 import { turn, turns } from './turns.mjs';
 
 /** What a suite can need besides Node.js, and a shell command that succeeds if this machine has it. */
@@ -24,27 +25,6 @@ export const probes = {
 const ava = (...folders) => `ava ${folders.map((each) => `'${each}/**/*.test.js'`).join(' ')}`;
 /** For tests that look at the files of modules, which CI otherwise replaces: see `bundled/preload.mjs`. */
 const unbundled = (command) => `NODE_OPTIONS= ${command}`;
-const node = 'node --enable-source-maps';
-const sim = `${node} server/dist/sim/main.js`;
-const fuzz = `${node} server/dist/test/fuzz/main.js`;
-const torture = `${node} server/dist/torture/main.js`;
-/** New seeds find more than repeated ones. */
-const newSeed = `--seed ${Math.floor(Date.now() / 1_000)}`;
-
-/** Random searches for bugs. Each commit gets the one of its turn, and the suite `long` runs them for hours. */
-const searches = [
-  `${sim} --world node --seeds 2 ${newSeed}`,
-  `${sim} --world partition --seeds 2`,
-  `${sim} --world partition --profile shop --seeds 2`,
-  // Seed 3 has a long outage.
-  `${sim} --world cluster --seeds 4`,
-  // Seed 2 has the shop.
-  `${sim} --world cluster --profile splits --seeds 2`,
-  `${sim} --world cluster --profile waiting --seeds 2`,
-  `${torture} --nodes 3 --clients 6 --operations 600`,
-  `${fuzz} --minutes 0.6`,
-  `${fuzz} --memory`,
-];
 
 /** The steps of a suite are shell commands. They run in order, also after one has failed. */
 export const suites = {
@@ -75,8 +55,8 @@ export const suites = {
     ],
   },
   repeats: {
-    about: 'some tests of the contract, conformance or the guides on another layout, in turns',
-    needs: ['OpenSSL', 'Python', 'Maven'],
+    about: 'in turns: some tests on another layout, or a short simulation, torture or fuzzer',
+    needs: ['Linux', 'OpenSSL', 'Python', 'Maven'],
     steps: [
       `echo 'Turn ${turn} of 0 to ${turns.length - 1}. To replay it: TEST_TURN=${turn} npm run suite repeats'`,
       turns[turn],
@@ -115,11 +95,6 @@ export const suites = {
     about: 'real nodes that fail, join and drain, and a check of linearizability',
     needs: ['OpenSSL', 'Go'],
     steps: [ava('server/dist/test/{cluster,linearizable}')],
-  },
-  searches: {
-    about: 'one short simulation, round of torture or run of the fuzzer, in turns',
-    needs: ['Linux'],
-    steps: [searches[turn % searches.length]],
   },
   operators: {
     about: 'backups, TLS, moves, rolling upgrades and a full disk, with real nodes',
@@ -178,7 +153,6 @@ export const suites = {
       ...['raft', 'storage', 'node', 'partition', 'cluster'].map(
         (world) => `${sim} --world ${world} --minutes 10 ${newSeed}`,
       ),
-      ...searches,
       `${sim} --world cluster --profile waiting --minutes 10 ${newSeed}`,
       `${torture} --rounds 20 ${newSeed}`,
       `${torture} --rounds 20 --nodes 3 ${newSeed}`,

@@ -1,12 +1,13 @@
 /**
- * The repeats of tests on other layouts. Together they are too slow for CI, so each commit gets one turn of them.
- * The suite `long` runs all turns.
+ * The repeats of tests on other layouts, and the random searches. Together they are too slow for CI, so each commit
+ * gets one turn of them. The suite `long` runs all turns.
  */
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { searches } from './searches.mjs';
 
 const here = fileURLToPath(new URL('.', import.meta.url));
 
@@ -42,6 +43,8 @@ export const turns = [
   ...['one-partition', 'churning'].flatMap((setup) =>
     ['TypeScript', 'Python', 'Java'].map((language) => conformance(setup, language)),
   ),
+  // They get neither the bundle nor the sparse logs of CI.
+  ...searches.map((command) => `NODE_OPTIONS= ${command}`),
 ];
 
 /**

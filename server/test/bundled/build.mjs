@@ -5,7 +5,9 @@ import { pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
 import { cacheFile, grpcFile, isBundled, loadBundle, root, scriptFile } from './bundle.mjs';
 
-const paths = globSync(`${root}{proto,client,server}/dist/src/**/*.js`).filter(isBundled).concat(grpcFile);
+const paths = globSync(`${root}{proto,client,server}/dist/src/**/*.js`)
+  .filter(isBundled)
+  .concat(grpcFile);
 const entries = paths
   .map((path) => JSON.stringify(path))
   .map((at) => `${at}: () => require(${at})`);

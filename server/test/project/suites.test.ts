@@ -54,7 +54,7 @@ test('each repeat has one turn, and each turn has files', (t) => {
     t.deepEqual(files.filter(isRepeated).sort(), all.filter(isRepeated).sort(), setup);
   }
   // Without a file, AVA would run all tests.
-  for (const files of turns.map(filesOf))
+  for (const files of turns.filter((each) => each.includes(' ava ')).map(filesOf))
     t.true(files.length > 0 && files.every((path) => all.includes(path)), files.join());
 });
 
