@@ -23,7 +23,7 @@ export const probes = {
 
 /** The command that runs all test files below some folders. */
 const ava = (...folders) => `ava ${folders.map((each) => `'${each}/**/*.test.js'`).join(' ')}`;
-/** For tests that look at the files of modules, which CI otherwise replaces: see `bundled/preload.mjs`. */
+/** For tests that see the files of modules or the names of classes, which `bundled/preload.mjs` changes in CI. */
 const unbundled = (command) => `NODE_OPTIONS= ${command}`;
 
 /** The steps of a suite are shell commands. They run in order, also after one has failed. */
@@ -99,7 +99,10 @@ export const suites = {
   operators: {
     about: 'backups, TLS, moves, rolling upgrades and a full disk, with real nodes',
     needs: ['OpenSSL', 'Prometheus'],
-    steps: [ava('server/dist/test/{operators,upgrade,full-disk}')],
+    steps: [
+      ava('server/dist/test/{operators,full-disk}'),
+      unbundled(ava('server/dist/test/upgrade')),
+    ],
   },
   languages: {
     about: 'Python, Java, Go and grpcurl, their lint, and the same conformance cases for each SDK',

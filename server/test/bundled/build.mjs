@@ -19,11 +19,12 @@ await build({
   format: 'cjs',
   bundle: true,
   conditions: ['import'],
+  supported: { 'dynamic-import': false },
   minifyWhitespace: true,
   lineLimit: 200,
   logLevel: 'warning',
   plugins: [{ name: 'places', setup: keepPlaces }],
-  banner: { js: "(function (require) { 'use strict'; let modules;" },
+  banner: { js: "(function (require, importFile) { 'use strict'; let modules;" },
   footer: { js: 'return modules; })' },
 });
 
@@ -38,11 +39,12 @@ await space.transact((tx) => tx.take(['job', 1]));
 await node.close();
 writeFileSync(cacheFile, script.createCachedData());
 
-/** Modules find threads, pages and `.proto` files relative to their own file. */
+/** Modules find threads, pages and `.proto` files relative to their own file. A script cannot import a user's file. */
 function keepPlaces({ onLoad }) {
   onLoad({ filter: /\.js$/ }, ({ path }) => ({
     contents: readFileSync(path, 'utf8')
       .replaceAll('import.meta.url', JSON.stringify(pathToFileURL(path)))
+      .replaceAll(/\bimport\((?!['"])/g, 'importFile(')
       .replaceAll('__dirname', JSON.stringify(dirname(path))),
   }));
 }

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { fileURLToPath } from 'node:url';
-import { constants, Script } from 'node:vm';
+import { Script } from 'node:vm';
 
 export const root = fileURLToPath(new URL('../../../', import.meta.url));
 export const scriptFile = `${root}server/dist/bundle/modules.cjs`;
@@ -27,7 +27,7 @@ export function loadBundle(cachedData) {
   const script = new Script(readFileSync(scriptFile, 'latin1'), {
     filename: scriptFile,
     cachedData,
-    importModuleDynamically: constants.USE_MAIN_CONTEXT_DEFAULT_LOADER,
   });
-  return { script, modules: script.runInThisContext()(createRequire(scriptFile)) };
+  const importFile = (url) => import(url);
+  return { script, modules: script.runInThisContext()(createRequire(scriptFile), importFile) };
 }
