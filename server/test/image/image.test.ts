@@ -105,7 +105,9 @@ class Container {
   run(...command: readonly string[]): string {
     const inside = ['--target', this.#pid, '--net', '--pid', '--mount'];
     const user = ['chroot', `--userspec=${this.#config.User}`, this.#root];
-    return execFileSync('nsenter', [...inside, ...user, ...command], { encoding: 'utf8' });
+    // The container lacks the files that this process preloads.
+    const env = { ...process.env, NODE_OPTIONS: '' };
+    return execFileSync('nsenter', [...inside, ...user, ...command], { encoding: 'utf8', env });
   }
 
   /** Resolves when the health check of the image passes. */
