@@ -26,7 +26,7 @@ const leaseMs = 10_000;
 
 function written(fields: readonly Value[]): Command {
   const tuples = [newTuple(...fields)];
-  return { kind: 'write', operation: undefined, space: testSpace, tuples, handOvers: [] };
+  return { kind: 'write', operation: undefined, space: testSpace, tuples };
 }
 
 /** A take of `['job', any]`, or a write. */

@@ -6,7 +6,7 @@ import type { LogIndex, PartitionId, RouterId, Term, TimestampMs } from '../src/
 import { Lineage } from '../src/core/cluster/lineage.ts';
 import type { Outcome } from '../src/core/partition/outcome.ts';
 import { PartitionState } from '../src/core/partition/partition-state.ts';
-import type { Settle } from '../src/core/partition-leader/context/ports.ts';
+import { Gate } from '../src/core/partition-leader/gate/gate.ts';
 import { Leader } from '../src/core/partition-leader/leader.ts';
 import type { BetweenLeaders, FromLeader, ToLeader } from '../src/schema/gen/coordination.ts';
 import type { Command, Entry } from '../src/schema/gen/log.ts';
@@ -62,7 +62,9 @@ export class CoordinationWorld {
 export class SimGroup {
   readonly partition: PartitionId;
   readonly leader: Leader;
-  readonly pending: (Entry & { readonly settle: Settle })[] = [];
+  /** The revisions of the commands in flight. */
+  readonly pending: LogIndex[] = [];
+  readonly #gate = new Gate(0 as LogIndex);
   readonly #world: CoordinationWorld;
   readonly #state: PartitionState;
 
@@ -75,12 +77,11 @@ export class SimGroup {
     this.leader.serve();
   }
 
-  /** Commits the oldest pending entry. */
+  /** Ends the turn, and commits its commands. */
   commit(): void {
-    const entry = this.pending.shift();
-    assert(entry !== undefined, 'an entry must be pending');
-    const { index, outcome } = this.#apply(this.#state, entry);
-    this.leader.applied(index, entry, outcome);
+    this.leader.flush();
+    this.pending.length = 0;
+    this.#gate.advance(this.#state.revision);
     this.leader.flush();
   }
 
@@ -93,20 +94,18 @@ export class SimGroup {
       command: { kind: 'lead' },
     });
     const world = this.#world;
+    this.#gate.advance(state.revision);
     return new Leader({
+      gate: this.#gate,
       partition: this.partition,
       epoch,
       state,
       ports: {
-        propose: (command, settle) => {
-          const made = {
-            level: levels.levelMax,
-            timestampMs: this.#timestampMs(state),
-            command,
-            settle,
-          };
-          this.pending.push(made);
-          return (state.appliedIndex + this.pending.length) as LogIndex;
+        apply: (command) => {
+          const timestampMs = this.#timestampMs(state);
+          const outcome = this.#apply(state, { level: levels.levelMax, timestampMs, command });
+          this.pending.push(state.revision);
+          return outcome;
         },
         send: (to, message) => world.fromLeader(this.partition, to, message),
         sendLocal: () => assert(false, 'no job waits here'),
@@ -141,12 +140,12 @@ export class SimGroup {
     });
   }
 
-  #apply(state: PartitionState, entry: Entry): { index: LogIndex; outcome: Outcome } {
+  #apply(state: PartitionState, entry: Entry): Outcome {
     const index = (state.appliedIndex + 1) as LogIndex;
     this.#world.watcher?.before(state, entry.command);
     const outcome = state.apply(index, entry);
     this.#world.watcher?.after(state, entry.command, outcome, index);
-    return { index, outcome };
+    return outcome;
   }
 
   #timestampMs(state: PartitionState): TimestampMs {

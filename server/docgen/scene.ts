@@ -11,12 +11,11 @@ import {
   type TimestampMs,
   type TupleId,
 } from '../src/base/ids.ts';
-import type { Outcome } from '../src/core/partition/outcome.ts';
 import type { PartitionState } from '../src/core/partition/partition-state.ts';
 import { testSpace } from '../src/core/partition-leader/test/testing-bed.ts';
 import type { BetweenLeaders, FromLeader, ToLeader } from '../src/schema/gen/coordination.ts';
 import type { Command, ReceiptCommand, SessionOperation } from '../src/schema/gen/log.ts';
-import type { StoredTuple, WrittenTuple } from '../src/schema/gen/results.ts';
+import type { StoredTuple } from '../src/schema/gen/results.ts';
 import { levels } from '../src/schema/levels.ts';
 import { type ClientWatcher, CoordinationClient, type SimOperation } from './scene-client.ts';
 import { CoordinationGateway } from './scene-gateway.ts';
@@ -143,9 +142,8 @@ export class Scene extends CoordinationWorld implements ApplyWatcher, ClientWatc
       this.#before.set(tuples.idOf(row), tuples.rows.isReady(row));
   }
 
-  after({ partition, tuples }: PartitionState, command: Command, outcome: Outcome): void {
-    const isWrite = outcome.kind === 'result' && outcome.result.kind === 'written';
-    const remarks = [`log: ${this.#entryOf(command, isWrite ? outcome.result.tuples : [])}`];
+  after({ partition, tuples }: PartitionState, command: Command): void {
+    const remarks = [`log: ${this.#entryOf(command)}`];
     for (const [id, wasReady] of this.#before) {
       const row = tuples.rowOf(id);
       if (row < 0) remarks.push(`${this.#tuple(id)} is gone`);
@@ -233,19 +231,10 @@ export class Scene extends CoordinationWorld implements ApplyWatcher, ClientWatc
     }
   }
 
-  #entryOf(command: Command, written: readonly WrittenTuple[]): string {
+  #entryOf(command: Command): string {
     switch (command.kind) {
       case 'hand':
         return this.#handOf(command.operation, command.tuples);
-      case 'write': {
-        const hands = command.handOvers.map(({ to }) =>
-          this.#handOf(
-            to,
-            written.map(({ id }) => id),
-          ),
-        );
-        return ['WRITE', ...hands].join(' + ');
-      }
       case 'receipt':
         return this.#receiptOf(command);
       case 'end':

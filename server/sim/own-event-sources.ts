@@ -13,9 +13,8 @@ import type { EventHost } from '../src/node/network/requests/handlers.ts';
 export function ownEventSources(
   host: EventHost,
   clock: Clock,
-  // The host answers only after it has applied an entry, so the local index is the end.
   readRevision: EventsSources['readRevision'] = (partition, answer) =>
-    answer(host.stateOfPartition(partition).revision),
+    answer(host.durableRevision(partition)),
 ): EventSources {
   const { eventBytesMax } = host;
   const sources: EventsSources = {

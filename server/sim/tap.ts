@@ -1,7 +1,7 @@
 /**
- * The observer: it reads each partition's events after every turn and records them as the committed
- * history. After a restart it reads the recovered events again. They must be equal: an applied
- * entry is durable, and replay is deterministic.
+ * The observer: it reads each partition's durable events after every turn and records them as the
+ * committed history. After a restart it reads the recovered events again. They must be equal, because
+ * replay is deterministic.
  */
 
 import { present } from '../src/base/assert.ts';
@@ -281,7 +281,8 @@ export class Tap {
     } = host.stateOfPartition(partition);
     if (sessionCounts.ended > known.ended) this.#listener.sessionEnded();
     known.ended = sessionCounts.ended;
-    const events = readEvents(eventLog, known.last, readMax, readBytesMax);
+    const durable = host.durableRevision(partition);
+    const events = readEvents(eventLog, known.last, readMax, readBytesMax, durable);
     if (events === 'compacted') {
       if (!atStart && this.#eventBytesMax >= limits.eventBytesMax) {
         this.#say(`partition ${partition} removed events before they could be observed`);
@@ -306,7 +307,10 @@ export class Tap {
     } = host.stateOfPartition(partition);
     if (sessionCounts.ended > known.ended) this.#listener.sessionEnded();
     known.ended = Math.max(known.ended, sessionCounts.ended);
-    const events = readEvents(eventLog, last, readMax, readBytesMax);
+    const durable = host.durableRevision(partition);
+    // Such a replica has already evicted events that may not stay.
+    if (eventLog.cutPlace.revision > durable) return last;
+    const events = readEvents(eventLog, last, readMax, readBytesMax, durable);
     if (events === 'compacted') {
       // A snapshot from the leader has skipped events, or they were removed.
       const isNewChild = eventLog.cutPlace.revision === birthOf(host.stateOfPartition(partition));

@@ -90,8 +90,8 @@ export class Gateways {
     for (const { host } of this.#cluster.nodes)
       host?.readIndex(
         partition,
-        (index) => {
-          if (index !== undefined) settle(host.stateOfPartition(partition).revisionAt(index));
+        (index, revision) => {
+          if (index !== undefined) settle(revision);
         },
         space,
       );

@@ -4,7 +4,7 @@
  * The format of data folders, backups and the messages between nodes. All nodes of a cluster must have the same.
  * `schema/test/format.test.ts` fails when it must be raised.
  */
-export const dataFormat: number = 28;
+export const dataFormat: number = 29;
 /** The oldest format of folders and backups that this version opens: that of 1.0.0-rc.2. */
 export const dataFormatMin: number = 27;
 /** For messages. */

@@ -44,10 +44,10 @@ function isHex(text: string, bytesMin: number, bytesMax: number): boolean {
  */
 export function checkHandOvers({
   tuples,
-  handOvers,
+  handOvers = [],
 }: {
   readonly tuples: readonly { readonly delayMs?: unknown; readonly group?: unknown }[];
-  readonly handOvers: readonly { readonly tuple: number }[];
+  readonly handOvers?: readonly { readonly tuple: number }[] | undefined;
 }): void {
   if (handOvers.length === 0) return;
   const used = new Set<number>();

@@ -6,7 +6,7 @@ import { AdminService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { present } from '../../src/base/assert.ts';
 import type { PartitionId } from '../../src/base/ids.ts';
-import { PartPreparer } from '../../src/core/partition-leader/transactions/part-preparer.ts';
+import { LeaderContext } from '../../src/core/partition-leader/context/leader-context.ts';
 import { startTestNode } from '../../src/lifecycle/test-node.ts';
 import type { PlanSplit, SplitPlanned } from '../../src/schema/gen/coordination.ts';
 import { type House, jobs, startHouse } from '../contract/house.ts';
@@ -37,14 +37,14 @@ function movedBy({ cut }: SplitPlanned): string[] | undefined {
 
 /** The kinds of the entries that leaders log for the parts of transactions meanwhile. */
 async function entriesOf(run: () => Promise<unknown>): Promise<string[]> {
-  const { log } = PartPreparer.prototype;
+  const { apply } = LeaderContext.prototype;
   const kinds: string[] = [];
-  PartPreparer.prototype.log = function (ready, command, done) {
-    kinds.push(command.kind);
-    log.call(this, ready, command, done);
+  LeaderContext.prototype.apply = function (command) {
+    if (command.kind === 'commit' || command.kind === 'prepare') kinds.push(command.kind);
+    return apply.call(this, command);
   };
   await run().finally(() => {
-    PartPreparer.prototype.log = log;
+    LeaderContext.prototype.apply = apply;
   });
   return kinds;
 }

@@ -6,7 +6,7 @@ import type { LeaderBasics } from './context/leader-basics.ts';
 /** An idle partition logs its clock this often, so that it does not look like an outage, in ms. */
 const idleTimestampMs = 3_600_000;
 
-/** Proposes the log entries that no call asks for, at most one of each kind at a time. */
+/** Applies the commands that no call asks for, at most one of each kind for each sync. */
 export class Housekeeping {
   readonly #context: LeaderBasics;
   #isExpiring = false;
@@ -43,7 +43,8 @@ export class Housekeeping {
 
   #expire(tuples: readonly TupleId[]): void {
     this.#isExpiring = true;
-    this.#context.propose({ kind: 'expire', tuples }, () => {
+    this.#context.apply({ kind: 'expire', tuples });
+    this.#context.afterSync(() => {
       this.#isExpiring = false;
       this.tick();
     });
@@ -57,7 +58,8 @@ export class Housekeeping {
   giveBack(): void {
     if (this.#isGivingBack) return;
     this.#isGivingBack = true;
-    this.#context.propose({ kind: 'give-back' }, () => {
+    this.#context.apply({ kind: 'give-back' });
+    this.#context.afterSync(() => {
       this.#isGivingBack = false;
     });
   }

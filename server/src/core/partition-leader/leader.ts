@@ -7,7 +7,6 @@
 import type { Fifo } from '@tuplet/proto';
 import { unreachable } from '../../base/assert.ts';
 import type {
-  LogIndex,
   PartitionId,
   RouterId,
   Sequence,
@@ -29,8 +28,7 @@ import type {
   Take,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
-import type { Command } from '../../schema/gen/log.ts';
-import { storedOutcome } from '../partition/apply.ts';
+import type { Command, Receipt } from '../../schema/gen/log.ts';
 import { holdsBack } from '../partition/grid/definition.ts';
 import { jobsWork } from '../partition/jobs/job-work.ts';
 import type { Outcome } from '../partition/outcome.ts';
@@ -38,11 +36,12 @@ import { isQuiet } from '../partition/splits/blockers.ts';
 import { batches } from '../partition/store/batches.ts';
 import { noRow, type Row } from '../partition/store/rows.ts';
 import { type RowObserver, totalOf } from '../partition/store/tuple-store.ts';
+import { storedOutcome } from '../partition/transactions/operations.ts';
 import { isDropped, lockedTooLong, rejectionOfFields, spaceDropped } from './context/admission.ts';
 import type { SpaceConflicts } from './context/conflicts.ts';
 import { LeaderContext } from './context/leader-context.ts';
 import { awaitIntents, queuesOfSpace } from './context/park-call.ts';
-import type { LeaderOptions, Settle } from './context/ports.ts';
+import type { LeaderOptions } from './context/ports.ts';
 import { DefineCalls } from './definitions/define-calls.ts';
 import { ReaderCalls } from './events/named-reader-calls.ts';
 import { Housekeeping } from './housekeeping.ts';
@@ -56,7 +55,6 @@ import { Mutations } from './mutations.ts';
 import { rowBytes } from './search/comparison-costs.ts';
 import type { Queue } from './search/job-queues/queue.ts';
 import type { SearchCaller } from './search/searches.ts';
-import { RepeatedReceipts } from './sessions/repeated-receipts.ts';
 import { SessionGate } from './sessions/session-gate.ts';
 import { SessionHome } from './sessions/session-home.ts';
 import { encodedContents, isObsolete } from './splits/close-for-merge.ts';
@@ -109,7 +107,6 @@ export class Leader implements RowObserver {
   readonly #outboxMessages: OutboxMessages;
   readonly #transactionReads: TransactionReads;
   readonly #validations: Validations;
-  readonly #repeatedReceipts: RepeatedReceipts;
   readonly #claims: ClaimWatches;
   readonly #readers: ReaderCalls;
   readonly #defines: DefineCalls;
@@ -126,17 +123,18 @@ export class Leader implements RowObserver {
   readonly #limiter: Limiter;
 
   constructor(options: LeaderOptions) {
-    const context = new LeaderContext(options, (intent) =>
-      this.#mutations.coordinator.participant.wound(intent),
-    );
+    const context = new LeaderContext(options, {
+      wound: (intent) => this.#mutations.coordinator.participant.wound(intent),
+      applied: (command, outcome) => this.#applied(command, outcome),
+    });
     this.#context = context;
     this.#takes = new Takes(context);
-    this.#outboxMessages = new OutboxMessages(context, this.#takes);
+    this.#outboxMessages = new OutboxMessages(context);
     this.#waiters = new WaitingTransactions(context);
     this.#jobWaiters = new JobWaiters(context, this.#waiters);
     this.#callWaiters = new CallWaiters(context, this.#waiters);
-    this.#preparer = new PartPreparer(context, this.#takes, this.#waiters);
-    this.#mutations = new Mutations(context, this.#takes, this.#preparer, this.#outboxMessages);
+    this.#preparer = new PartPreparer(context, this.#waiters);
+    this.#mutations = new Mutations(context, this.#preparer, this.#outboxMessages);
     this.#reads = new Reads(context);
     this.#sessionGate = new SessionGate(context, ({ from, message }) =>
       this.#dispatch(from, this.#sessionGate.opening(message)),
@@ -145,9 +143,8 @@ export class Leader implements RowObserver {
     this.#housekeeping = new Housekeeping(context);
     this.#transactionReads = new TransactionReads(context, this.#waiters);
     this.#validations = new Validations(context, this.#waiters, this.#callWaiters);
-    this.#repeatedReceipts = new RepeatedReceipts(context);
     this.#claims = new ClaimWatches(context);
-    this.#readers = new ReaderCalls(context, this.#takes, this.#outboxMessages);
+    this.#readers = new ReaderCalls(context, this.#outboxMessages);
     this.#defines = new DefineCalls(context);
     this.#historyLimits = new HistoryLimits(context);
     this.#sweeps = new Sweeps(context, this.#outboxMessages);
@@ -167,7 +164,9 @@ export class Leader implements RowObserver {
    * other leader in between.
    */
   serve(leasesLeftMs?: ReadonlyMap<SessionId, number>): void {
-    this.#context.state.tuples.observers.add(this);
+    const { state, recent } = this.#context;
+    state.tuples.observers.add(this).add(recent);
+    state.jobs.onChanged = (row) => recent.changed(row);
     this.#home.load(leasesLeftMs);
     this.#jobWaiters.load();
     this.#context.state.intents.onEnded = (intent, hasCommitted) =>
@@ -187,6 +186,7 @@ export class Leader implements RowObserver {
   stepDown(): void {
     this.#context.charges.releaseAll();
     this.#context.state.tuples.observers.clear();
+    this.#context.state.jobs.onChanged = undefined;
     this.#context.state.waits.onChanged = undefined;
     this.#context.state.intents.onEnded = undefined;
   }
@@ -230,7 +230,7 @@ export class Leader implements RowObserver {
 
   /** Y2: call it in each turn before a split or a close. Returns whether the partition has finished its work for others. */
   windDown(): boolean {
-    this.#context.proposeWaiting();
+    this.#context.applyPostponed();
     this.#outboxMessages.isPaused = true;
     this.#mutations.coordinator.windDown();
     return isQuiet(this.#context.state) && this.#mutations.coordinator.count === 0;
@@ -251,9 +251,9 @@ export class Leader implements RowObserver {
     awaitIntents(this.#context, open, Number.POSITIVE_INFINITY, run, giveUp, msMax);
   }
 
-  /** Logs a command that belongs to no call of a router, such as the removal of finished jobs. */
-  logCommand(command: Command, settle: Settle): void {
-    this.#context.propose(command, settle);
+  /** Applies a command that belongs to no call of a router, such as the removal of finished jobs. */
+  logCommand(command: Command): Outcome {
+    return this.#context.apply(command);
   }
 
   /** Handles a message from the leader of another partition (S1 to S3). */
@@ -270,7 +270,9 @@ export class Leader implements RowObserver {
         this.#sessionGate.answered(message);
         return;
       case 'deliver-end':
-        this.#sessionGate.deliverEnd(message.session, (session) => this.#takes.end(session));
+        this.#sessionGate.deliverEnd(message.session, (session) =>
+          this.#takes.dropSession(session),
+        );
         return;
       case 'deliver':
         for (const { resolution } of message.outboxMessages)
@@ -322,8 +324,7 @@ export class Leader implements RowObserver {
   }
 
   /**
-   * Drops the waiters, reads and offers of a router that has disconnected. Logged entries stay
-   * valid.
+   * Drops the waiters, reads and offers of a router that has disconnected.
    */
   routerGone(from: RouterId): void {
     this.#takes.dropRouter(from);
@@ -335,27 +336,18 @@ export class Leader implements RowObserver {
     this.#sweeps.dropRouter(from);
   }
 
-  /**
-   * Call it after each `state.apply`. `settle` is the function that was given to
-   * `LeaderPorts.propose`.
-   */
-  applied(
-    index: LogIndex,
-    { command, settle }: { readonly command: Command; readonly settle?: Settle | undefined },
-    outcome: Outcome,
-  ): void {
-    if (settle !== undefined) this.#context.applied(settle);
-    // Waiters come before the calls that this entry lets continue. But a commit must first end its reservation, and its
-    // increments must not count as pending when they are stored.
-    const isPending = this.#context.reservations.hasScopes || this.#context.amounts.size > 0;
-    if (command.kind !== 'commit' || !isPending) this.#settle();
-    settle?.(outcome, index);
+  #applied(command: Command, outcome: Outcome): void {
+    const { queues, openReads, recent } = this.#context;
     this.#claims.applied(command, outcome);
-    if (command.kind === 'set-clock') this.#context.queues.reset();
-    if (command.kind === 'drop-space' || (command.kind === 'define' && !command.isPreparation))
-      this.#context.openReads.invalidateSpace(command.space);
+    if (command.kind === 'set-clock') {
+      queues.reset();
+      recent.changedRules();
+    }
+    if (command.kind === 'drop-space' || (command.kind === 'define' && !command.isPreparation)) {
+      openReads.invalidateSpace(command.space);
+      recent.changedRules();
+    }
     if (command.kind === 'define') this.#context.waitQueue.unblockAll();
-    if (command.kind === 'split') this.#context.openReads.invalidateAll();
     if (command.kind === 'end') this.#sessionEnded(command.session);
   }
 
@@ -397,7 +389,7 @@ export class Leader implements RowObserver {
     const waitMs = Math.min(waitEndMs - nowMs, rateMs);
     if (deadlineMs === Number.POSITIVE_INFINITY) return waitMs;
     const leftMs = deadlineMs - ports.timestampMs();
-    // If the deadline has passed, the entry that removes the tuple is in flight.
+    // If the deadline has passed, `Housekeeping` continues after the next sync.
     return leftMs > 0 ? Math.min(leftMs, waitMs) : waitMs;
   }
 
@@ -486,8 +478,7 @@ export class Leader implements RowObserver {
   }
 
   /**
-   * Checks after `flush` that calls which have ended left nothing behind. Call it only while no entry is in
-   * flight. Expensive, for tests.
+   * Checks after `flush` that calls which have ended left nothing behind. Expensive, for tests.
    */
   verify(): void {
     this.#context.verify(this.#sessionGate.parkedCount);
@@ -504,17 +495,18 @@ export class Leader implements RowObserver {
     const { tuples } = this.#context.state;
     this.#context.load.count(row);
     const tuple = tuples.idOf(row);
-    this.#context.locks.changed(tuple);
+    this.#context.parked.unpark(tuple);
     // Only calls that already wait must learn about the tuple. Later calls find it in the state.
     if (this.#context.waitQueue.mayWant(row)) this.#context.freed.push(tuple);
   }
 
   renewed(row: Row): void {
-    this.#context.locks.release(this.#context.state.tuples.idOf(row));
+    const { tuples } = this.#context.state;
+    if (tuples.rows.isReady(row)) this.#context.locks.release(tuples.idOf(row));
   }
 
   removed(row: Row): void {
-    this.#context.locks.changed(this.#context.state.tuples.idOf(row));
+    this.#context.parked.unpark(this.#context.state.tuples.idOf(row));
   }
 
   /**
@@ -669,6 +661,8 @@ export class Leader implements RowObserver {
         returned: [],
         canWait: true,
       });
+    // The waiters come first if the receipt has freed a job.
+    if (receipt !== undefined) this.#settle();
     this.#takes.take(from, message);
   }
 
@@ -679,29 +673,26 @@ export class Leader implements RowObserver {
   #acknowledge(from: RouterId, message: Acknowledge): void {
     const { call, session, lowWatermark, receipts, returned, canWait } = message;
     const { state, limits } = this.#context;
+    const first = 1 as Sequence;
     const answer = (): void => this.#context.answer(from, call, { kind: 'done' });
-    if (this.#repeatedReceipts.join(message, answer)) {
-      if (!canWait) this.#context.proposeWaiting();
+    // Clients repeat a receipt if its answer is slow. A closed operation stays closed, so even a replaced leader knows.
+    const isClosed = ({ sequence }: Receipt): boolean =>
+      state.sessions.admit({ kind: 'session', session, sequence, lowWatermark: first }) ===
+      'closed';
+    if (receipts.length > 0 && returned.length === 0 && receipts.every(isClosed)) {
+      answer();
       return;
     }
-    const applied = this.#repeatedReceipts.add(message);
     const parts = [...batches(limits, receipts, ({ tuple }) => jobsWork(state, [tuple]))];
     const last = parts.pop() ?? [];
     const command: Command = { kind: 'receipt', session, lowWatermark, receipts: last, returned };
-    // Only the last entry raises the low watermark. Otherwise the tuples of later ones would return
+    // Only the last command raises the low watermark. Otherwise the tuples of later ones would return
     // to the space.
     for (const part of parts)
-      this.#context.propose(
-        { ...command, lowWatermark: 1 as Sequence, receipts: part, returned: [] },
-        () => undefined,
-      );
-    const done = (): void => {
-      this.#takes.dropReturned(session, returned);
-      answer();
-      applied();
-    };
-    if (canWait && !this.#holdsOthersUp(receipts)) this.#context.proposeLater(command, done);
-    else this.#context.propose(command, done);
+      this.#context.apply({ ...command, lowWatermark: first, receipts: part, returned: [] });
+    this.#takes.dropReturned(session, returned);
+    this.#context.applyLater(command, answer);
+    if (!canWait || this.#holdsOthersUp(receipts)) this.#context.applyPostponed();
   }
 
   /** Whether delaying these receipts could block a waiting change, or the next jobs in a queue. */
@@ -715,12 +706,12 @@ export class Leader implements RowObserver {
     });
   }
 
-  /** Logs DROP-SPACE entries, one after the other, until the space is empty. */
-  #dropSpace(from: RouterId, { call, space }: DropSpace): void {
-    this.#context.propose({ kind: 'drop-space', space }, () => {
-      if (this.#isEmpty(space)) this.#context.answer(from, call, { kind: 'done' });
-      else this.#dropSpace(from, { kind: 'drop-space', call, space });
-    });
+  /** Applies DROP-SPACE once for each sync, until the space is empty. */
+  #dropSpace(from: RouterId, message: DropSpace): void {
+    const { call, space } = message;
+    this.#context.apply({ kind: 'drop-space', space });
+    if (this.#isEmpty(space)) this.#context.answer(from, call, { kind: 'done' });
+    else this.#context.afterSync(() => this.#dropSpace(from, message));
   }
 
   /** Whether only tuples are left that were handed over. They are removed when they return. */
@@ -761,6 +752,7 @@ export class Leader implements RowObserver {
     const sliceBytes = limits.searchSliceRows * rowBytes;
     let bytesLeft = limits.comparedBytesMax;
     const canContinue = (): boolean => bytesLeft >= 0 && ports.hasRoom();
+    const hasFreed = (): boolean => freed.length + queues.opened.size + queues.rebuilt.size > 0;
     const resumeFirst = (calls: Fifo<() => void>): void => {
       const before = this.#context.comparisons.bytes;
       calls.shift()?.();
@@ -775,12 +767,9 @@ export class Leader implements RowObserver {
       waitQueue.serve();
       // A lane that searches before all waiters are back could pass them.
       if (waitQueue.hasDue && !this.#jobWaiters.isLoading) waitQueue.resume(sliceBytes);
-      // A call that wakes up during the loop must wait for the tuples that became free during the loop.
-      for (let left = late.size; left > 0 && canContinue(); left -= 1) resumeFirst(late);
-    } while (
-      freed.length + queues.opened.size + queues.rebuilt.size > 0 ||
-      (parked.hasResumed && canContinue())
-    );
+      // Waiters come first, so a call continues only while nothing has become free.
+      while (late.size > 0 && early.size === 0 && !hasFreed() && canContinue()) resumeFirst(late);
+    } while (hasFreed() || (parked.hasResumed && canContinue()));
     this.#context.comparisons.beginWork(limits.comparedBytesMax);
   }
 }

@@ -9,7 +9,6 @@ import { Coordinator } from './transactions/coordinator.ts';
 import type { PartPreparer } from './transactions/part-preparer.ts';
 import { ChangeProposer, type SentChange } from './tuples/change-proposer.ts';
 import type { OutboxMessages } from './tuples/outbox-delivery.ts';
-import type { Takes } from './tuples/takes.ts';
 import { Writes } from './tuples/writes.ts';
 
 /**
@@ -22,21 +21,16 @@ export class Mutations {
   readonly #changes: ChangeProposer;
   readonly #writes: Writes;
 
-  constructor(
-    context: LeaderContext,
-    takes: Takes,
-    parts: PartPreparer,
-    outboxMessages: OutboxMessages,
-  ) {
+  constructor(context: LeaderContext, parts: PartPreparer, outboxMessages: OutboxMessages) {
     this.#context = context;
     this.#changes = new ChangeProposer(context, outboxMessages, (sent) => this.begin(sent));
-    this.#writes = new Writes(context, takes, this.#changes);
+    this.#writes = new Writes(context, this.#changes);
     this.coordinator = new Coordinator(context, parts, this.#changes);
   }
 
   /**
-   * Decides a change, and logs one entry for it. Its session, if any, is known or has ended. Called
-   * again if the entry had no effect, or if the change had to wait.
+   * Decides a change, and applies one command for it. Its session, if any, is known or has ended. Called
+   * again if the command had no effect, or if the change had to wait.
    */
   begin(sent: SentChange): void {
     this.#changes.track(sent);

@@ -1,16 +1,13 @@
 /**
- * Applies each kind of log entry to the state (protocol E1 to E6). Every replica makes every check
- * here (L3). The leader's earlier checks only save work. Checks come first, so an entry takes
- * effect completely or not at all. There is one exception: every entry of a session applies the
- * receipts that it carries, and raises the session's low watermark.
+ * Applies each kind of command to the state (protocol E1 to E6). Checks come first, so a command takes effect
+ * completely or not at all. There is one exception: every command of a session raises the session's low watermark.
  */
 
-import { assert, InvariantError, present, unreachable } from '../../base/assert.ts';
-import { idIn, type Sequence, type SessionId, type SpaceId, type TupleId } from '../../base/ids.ts';
+import { assert, InvariantError, unreachable } from '../../base/assert.ts';
+import { idIn, type SessionId, type SpaceId, type TupleId } from '../../base/ids.ts';
 import type {
   CancelCommand,
   ChangeJobsCommand,
-  ClaimOptions,
   Command,
   CommitCommand,
   DropSpaceCommand,
@@ -18,18 +15,15 @@ import type {
   HandCommand,
   LeadCommand,
   OpenSessionCommand,
-  Operation,
   ReaderCommand,
   Receipt,
   ReceiptCommand,
   RenewCommand,
-  SessionOperation,
   SettleCommand,
   StoredRejection,
   UnchangedCommand,
   WriteCommand,
 } from '../../schema/gen/log.ts';
-import type { Result, StoredTuple } from '../../schema/gen/results.ts';
 import { rejected } from '../../schema/rejections.ts';
 import { addCount } from './change-counts.ts';
 import { callWork } from './entry-work.ts';
@@ -37,31 +31,26 @@ import { applyDefine } from './grid/apply-definition.ts';
 import { writeBlocker } from './grid/key-checks.ts';
 import { resolve, writeSuccessor } from './jobs/apply-effects.ts';
 import { cancelOrDelete, changeJobs } from './jobs/cancel.ts';
-import { handedTuple } from './jobs/describe-tuples.ts';
 import {
   admitsTake,
   buryJobs,
-  claimJob,
   confirmTake,
   deleteTuple,
   endSession,
   giveBack,
   handleTimeout,
-  handTuple,
   keepOrigin,
-  loseClaim,
   refuseMisfit,
   reorderWaits,
-  returnTuples,
   waitAgain,
   waitExists,
   wakeJob,
 } from './jobs/job-life.ts';
-import { isReplayOf27 } from './jobs/job-parts.ts';
 import { jobWork } from './jobs/job-work.ts';
 import { removeLost } from './jobs/lost-tuples.ts';
-import type { OperationOutcome, Outcome } from './outcome.ts';
-import { type ChangeResult, handedBytes, resultBytes } from './sessions/sessions.ts';
+import { applyOldCommit, applyOldHandOvers, applyOldPrepare } from './migration/old-commands.ts';
+import type { Outcome } from './outcome.ts';
+import { type ChangeResult, handedBytes } from './sessions/sessions.ts';
 import { setClock } from './set-clock.ts';
 import { deliver, settle, stepsRejection } from './settle.ts';
 import { applyClose } from './splits/close-child.ts';
@@ -73,9 +62,15 @@ import { batches } from './store/batches.ts';
 import { endOf, finite } from './store/deadlines.ts';
 import { noRow, type Row } from './store/rows.ts';
 import { commit, decide, footprintOfWrites, prepare } from './transactions/commit.ts';
+import {
+  begin,
+  finish,
+  followSession,
+  handOver,
+  raiseLowWatermark,
+  returnUnreceived,
+} from './transactions/operations.ts';
 import { writeTuple } from './tuples/write.ts';
-
-const noRows: readonly Row[] = [];
 
 /** All parts of a partition's state that commands change. */
 export interface PartitionParts extends SplitParts {
@@ -102,9 +97,12 @@ export function applyCommand(state: PartitionParts, command: Command): Outcome {
     case 'commit':
       return applyCommit(state, command);
     case 'prepare':
-      return {
-        kind: !state.dropped.has(command.part.space) && prepare(state, command) ? 'done' : 'miss',
-      };
+      prepare(state, command);
+      return { kind: 'done' };
+    case 'old-commit':
+      return applyOldCommit(state, command);
+    case 'old-prepare':
+      return { kind: applyOldPrepare(state, command) ? 'done' : 'miss' };
     case 'abort':
       decide(state, command, false);
       return { kind: 'done' };
@@ -195,7 +193,8 @@ export function rejectCall(command: Command, rejection: StoredRejection): Unchan
 
 /** The space that a command names, if any. */
 export function spaceOf(command: Command): SpaceId | undefined {
-  if (command.kind === 'commit' || command.kind === 'prepare') return command.part.space;
+  if ('part' in command) return command.part.space;
+  if (command.kind === 'prepare') return command.intent.space;
   if (command.kind === 'change-jobs') return command.selection.space;
   return 'space' in command ? command.space : undefined;
 }
@@ -223,15 +222,8 @@ function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
     return written;
   });
   const outcome = finish(state, command, { kind: 'written', tuples });
-  // A successor is not ready yet. Without their results, the takes search again.
-  if (command.handOvers.length === 0 || leaving.size > 0) return outcome;
-  // Each hand-over is checked separately, like an E1 entry. If it is rejected, its tuple stays ready.
-  const handOvers = command.handOvers.map(({ tuple, to, claim: options }): OperationOutcome => {
-    const { id } = present(tuples[tuple], 'a hand-over must name a tuple of its write');
-    const rows = [state.tuples.rowOf(id)];
-    return begin(state, to) ?? { kind: 'result', result: handOver(state, to, rows, options) };
-  });
-  return { ...outcome, handOvers };
+  if (leaving.size === 0) applyOldHandOvers(state, command, tuples);
+  return outcome;
 }
 
 /**
@@ -239,17 +231,14 @@ function applyWrite(state: PartitionParts, command: WriteCommand): Outcome {
  * client's next run.
  */
 function applyCommit(state: PartitionParts, command: CommitCommand): Outcome {
-  const { operation, part, prepared, veto } = command;
-  const decided = { operation, space: part.space };
-  const failed =
-    begin(state, operation) ??
-    (veto && finish(state, decided, { kind: 'unchanged', rejection: veto }));
-  if (failed !== undefined) {
-    if (prepared !== undefined) decide(state, prepared, false);
-    return failed;
-  }
-  const result = state.dropped.has(part.space) ? undefined : commit(state, command);
-  return result === undefined ? { kind: 'miss' } : finish(state, decided, result);
+  const { operation, prepared, veto } = command;
+  if (veto !== undefined && prepared !== undefined) decide(state, prepared, false);
+  const result: ChangeResult = veto
+    ? { kind: 'unchanged', rejection: veto }
+    : commit(state, command);
+  // Only now, because a low watermark can return tuples, and the effects were planned without that.
+  followSession(state, operation);
+  return finish(state, command, result);
 }
 
 /** T4: the outcome of an entry that must wait, because an intent relies on one of these tuples. */
@@ -432,114 +421,6 @@ function* droppedRows(state: PartitionParts, space: SpaceId): Generator<Row> {
   for (let row = list.oldest; row !== noRow; row = rows.next(row)) {
     if (!rows.isReady(row) && rows.state(row) !== 'handed') yield row;
   }
-}
-
-/**
- * Raises a session's low watermark. Returns tuples to the space that were handed over below the low
- * watermark and never confirmed.
- */
-function raiseLowWatermark(
-  state: PartitionParts,
-  session: SessionId,
-  lowWatermark: Sequence,
-): void {
-  const held = state.sessions.raiseLowWatermark(session, lowWatermark);
-  if (held.length > 0) returnUnreceived(state, held.flat());
-}
-
-/**
- * Returns tuples that their client never received. They count neither towards a rate nor as a failure, because no
- * work has begun.
- */
-function returnUnreceived(state: PartitionParts, held: readonly Row[]): void {
-  const { rows } = state.tuples;
-  const claimed = held.filter((row) => rows.isClaimed(row));
-  for (const row of isReplayOf27(state) ? [] : held)
-    state.definitions.refundTake(row, state.jobs.get(row)?.claim?.claimedAtMs ?? rows.dueMs(row));
-  returnTuples(
-    state,
-    held.filter((row) => !rows.isClaimed(row)),
-  );
-  for (const row of claimed) loseClaim(state, row, 'unreceived');
-}
-
-/**
- * Deduplicates an operation: returns its stored result, or STOP if its session does not admit it. Undefined if the
- * operation can take effect. Results are kept while their session is open, or for a limited time for a request id.
- */
-export function storedOutcome(
-  state: PartitionParts,
-  operation: Operation,
-): OperationOutcome | undefined {
-  if (operation.kind === 'request') {
-    const result = state.requests.get(operation);
-    return result && { kind: 'result', result };
-  }
-  const { session, sequence } = operation;
-  const admitted = state.sessions.admit(operation);
-  // S1: the session's first entry in this partition is yet to come.
-  if (admitted === 'unknown-session' && operation.opens === true) return undefined;
-  if (admitted !== 'ok') return { kind: 'stop', why: admitted };
-  const record = state.sessions.known(session)?.operations.get(sequence);
-  if (record === undefined) return undefined;
-  const { change, handed } = record;
-  if (change !== undefined) return { kind: 'result', result: change };
-  const tuples = handed.map((row) => handedTuple(state, row));
-  return { kind: 'result', result: { kind: 'handed', tuples } };
-}
-
-/**
- * Begins an entry: raises the session's low watermark, and checks whether the entry can take
- * effect.
- */
-function begin(
-  state: PartitionParts,
-  operation: Operation | undefined,
-): OperationOutcome | undefined {
-  if (operation === undefined) return undefined;
-  if (operation.kind === 'session') {
-    if (operation.opens === true) state.sessions.know(operation.session);
-    raiseLowWatermark(state, operation.session, operation.lowWatermark);
-  }
-  return storedOutcome(state, operation);
-}
-
-/** Stores the result of a change and returns it. */
-function finish(
-  state: PartitionParts,
-  { operation, space }: Pick<UnchangedCommand, 'operation' | 'space'>,
-  result: ChangeResult,
-): OperationOutcome & { readonly kind: 'result' } {
-  if (operation?.kind === 'session') {
-    const { digest } = operation;
-    const record = { handed: noRows, change: result, bytes: resultBytes(result), digest, space };
-    state.sessions.add(operation, record);
-  } else if (operation !== undefined) state.requests.add(operation, state, result);
-  return { kind: 'result', result };
-}
-
-function handOver(
-  state: PartitionParts,
-  operation: SessionOperation,
-  rows: Row[],
-  options: ClaimOptions | undefined,
-): Result {
-  const { tuples } = state;
-  let bytes = 0;
-  const handed: StoredTuple[] = [];
-  for (const row of rows) {
-    if (options === undefined) handTuple(state, row);
-    else claimJob(state, row, operation, options);
-    bytes += handedBytes(tuples.rows.size(row));
-    handed.push(handedTuple(state, row));
-  }
-  state.sessions.add(operation, {
-    handed: rows,
-    change: undefined,
-    bytes,
-    digest: operation.digest,
-  });
-  return { kind: 'handed', tuples: handed };
 }
 
 function applyLead(state: PartitionParts, { lost }: LeadCommand): Outcome {

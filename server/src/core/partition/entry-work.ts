@@ -37,8 +37,8 @@ export function callWork(state: GridParts, command: Command): number {
   switch (command.kind) {
     case 'write':
       return sum(state, command.tuples, (tuple) => writeWork(state, command.space, tuple));
-    case 'commit':
-    case 'prepare':
+    case 'old-commit':
+    case 'old-prepare':
       return partWork(state, command.part);
     case 'settle':
       return sum(state, command.claims, (claim) => claimWork(state, command.space, claim));
@@ -65,7 +65,9 @@ export function callWork(state: GridParts, command: Command): number {
     case 'reorder-waits':
     case 'wake':
       return 0;
-    // The leader has limited the size of a child.
+    // The leader has limited these.
+    case 'commit':
+    case 'prepare':
     case 'close':
     case 'merge':
     // These copy no tuples.
@@ -102,7 +104,7 @@ function writeWork({ definitions }: GridParts, space: SpaceId, { bytes }: NewTup
 /** The work of checking and making the part of a transaction. */
 export function partWork(
   state: GridParts,
-  { space, changes, checks }: Omit<Part, 'locked'>,
+  { space, changes, checks }: Pick<Part, 'space' | 'changes' | 'checks'>,
 ): number {
   // An increment or an update copies a tuple, which can be as large as earlier changes have made it.
   let largest = 0;

@@ -30,7 +30,7 @@ export type NextRead = Exclude<EventsOutcome, { readonly kind: 'cut' }>;
 const nothingYet: NextRead = { kind: 'events', records: [] };
 
 /**
- * Returns the encoded events after a position, like `EventLog.records`. If there are none and the
+ * Returns the encoded events after a position and up to the revision `until`, like `EventLog.records`. If there are none and the
  * stream also wants present tuples, returns the next ones: at most `tuplesMax`, and about `bytesMax`
  * bytes but at least one.
  */
@@ -39,6 +39,7 @@ export function readNext(
   after: ReadPlace,
   listing: Listing | undefined,
   [countMax, bytesMax]: readonly [number, number],
+  until: LogIndex = state.revision,
 ): NextRead {
   if (state.isTainted || state.division !== undefined) return nothingYet;
   // M8: the stream comes from an earlier partition with this number.
@@ -47,7 +48,7 @@ export function readNext(
   // Before its first tuple, a stream needs no events.
   const needsEvents =
     !beginsAtMerge(after) && (listing === undefined || (listing.follows && listing.after > 0));
-  const records = needsEvents ? state.eventLog.records(after, countMax, bytesMax) : [];
+  const records = needsEvents ? state.eventLog.records(after, countMax, bytesMax, until) : [];
   if (records === 'compacted') return { kind: records };
   // The stream may have listed some of the tuples that this merge has brought.
   const hasMissedMerge = after.layout < state.family.forgottenLayout && !beginsAtMerge(after);

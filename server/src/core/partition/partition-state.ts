@@ -63,6 +63,8 @@ const runawayFactor = 64;
 export interface Skip {
   readonly from: LogIndex;
   readonly through: LogIndex;
+  /** Which command of the first entry has failed, from 0. */
+  readonly position: number;
 }
 
 interface PartitionOptions extends SavedFamily {
@@ -75,7 +77,7 @@ interface PartitionOptions extends SavedFamily {
 
 /**
  * The state of a partition, with a part for each kind of data. Only its group calls `apply`, once for
- * each committed entry, in order. All other code only reads. Row numbers are valid until the next
+ * each command of its log, in order. All other code only reads. Row numbers are valid until the next
  * `apply`. Views of bytes are valid until the next `apply` or compaction.
  */
 export class PartitionState implements PartitionParts {
@@ -117,7 +119,11 @@ export class PartitionState implements PartitionParts {
   snapshotLevel = 0;
   /** Index of the last applied entry. 0 if there is none. */
   appliedIndex: LogIndex = 0 as LogIndex;
-  /** Y5: the counter in its revisions, minus the log index. Undefined while its revisions are plain log indexes. */
+  /** The position of the last applied command in its entry, from 0. Not in snapshots, which end with an entry. */
+  position = 0;
+  /** How many commands have followed another one in its entry. Each has a revision of its own. */
+  joinedCommands = 0;
+  /** Y5: what a split or a merge has added to the counter in its revisions. Undefined while they are plain counters. */
   revisionOffset: number | undefined;
   /** The revision that the last leader has found. Not in snapshots. */
   revisionBeforeLead: number | undefined;
@@ -176,15 +182,11 @@ export class PartitionState implements PartitionParts {
     return this.failedCommand !== undefined;
   }
 
-  /** The revision of the last applied entry. */
+  /** The revision of the last applied command. */
   get revision(): LogIndex {
-    return this.revisionAt(this.appliedIndex);
-  }
-
-  /** The revision of an entry. No merge may lie between it and the last applied one. */
-  revisionAt(index: LogIndex): LogIndex {
+    const counter = this.appliedIndex + this.joinedCommands;
     const offset = this.revisionOffset;
-    return offset === undefined ? index : (idIn(this.partition, index + offset) as LogIndex);
+    return (offset === undefined ? counter : idIn(this.partition, counter + offset)) as LogIndex;
   }
 
   /** A partition without data that has this one as its parent. */
@@ -213,17 +215,20 @@ export class PartitionState implements PartitionParts {
   }
 
   /**
-   * Applies the entry at `index`. It must be the next one after the last applied entry. If the entry throws,
-   * the state is stopped.
+   * Applies the next command of the log, which is in the entry at `index`. `isJoined`: it is not the first one there.
+   * If the command throws, the state is stopped.
    */
-  apply(index: LogIndex, entry: Entry): Outcome {
-    assert(index === this.appliedIndex + 1, 'entries must be applied in order, each only once');
+  apply(index: LogIndex, entry: Entry, isJoined = false): Outcome {
+    const next = isJoined ? this.appliedIndex : this.appliedIndex + 1;
+    assert(index === next, 'entries must be applied in order, each only once');
     assert(this.division === undefined, 'a split must be complete before the next entry');
     const { meter } = this.tuples;
     const before = meter.total;
     meter.limit(runawayFactor * this.limits.entryWorkMax);
     this.intents.beginEntry();
     this.appliedIndex = index;
+    this.position = isJoined ? this.position + 1 : 0;
+    if (isJoined) this.joinedCommands += 1;
     try {
       return this.#apply(entry);
     } catch (error) {
@@ -268,11 +273,12 @@ export class PartitionState implements PartitionParts {
     if (merge !== undefined) this.eventLog.cutBefore(beforeMerge(merge));
   }
 
-  /** The call of a failed entry is rejected, or its retry would stop the partition again. Later calls can be retried. */
+  /** The call of a failed command is rejected, or its retry would stop the partition again. The others can be retried. */
   #unlessSkipped(command: Command): Command {
-    for (const { from, through } of this.skips) {
-      if (this.appliedIndex === from) return rejectCall(command, rejected('skipped'));
-      if (this.appliedIndex > from && this.appliedIndex <= through)
+    for (const { from, through, position } of this.skips) {
+      if (this.appliedIndex === from && this.position === position)
+        return rejectCall(command, rejected('skipped'));
+      if (this.appliedIndex >= from && this.appliedIndex <= through)
         return { kind: 'unchanged', operation: undefined, rejection: undefined };
     }
     return command;

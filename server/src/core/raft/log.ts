@@ -193,6 +193,11 @@ export class RaftLog {
     this.#entries.push(entry);
   }
 
+  /** Number of entries that the caller has not received yet. */
+  get unwrittenCount(): number {
+    return this.lastIndex - this.#written;
+  }
+
   /** Whether there are entries or a snapshot that the caller has not received yet. */
   get isUnwritten(): boolean {
     return this.#written < this.lastIndex || this.#isIncomingNew;

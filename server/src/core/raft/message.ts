@@ -32,8 +32,8 @@ export class Entry {
   /** From 1, without gaps. */
   readonly index: LogIndex;
   readonly kind: EntryKind;
-  /** Data for the state machine. Empty in the first entry of each term. */
-  readonly payload: Uint8Array;
+  /** Data for the state machine. Empty in the first entry of each term. A leader can replace it until its next Ready. */
+  payload: Uint8Array;
   /** The decoded payload, if the state machine has checked it but not applied it yet. */
   read: object | undefined = undefined;
 
@@ -153,6 +153,8 @@ export class Message {
 
   /** The last entry that the follower has applied correctly. */
   soundIndex = 0;
+  /** Its revision in a partition. */
+  soundRevision = 0;
   /** Whether the follower's files or state are damaged. */
   isDamaged = false;
   /** The entry that the follower could not apply. */

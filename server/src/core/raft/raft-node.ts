@@ -283,10 +283,14 @@ export class RaftNode extends RaftState {
 
   /** Whether `ready` would return any work. */
   get hasReady(): boolean {
+    return this.hasMessages || this.#needsWrite;
+  }
+
+  /** Whether `ready` has other work than a write. */
+  get hasMessages(): boolean {
     return (
       this.messages.length > 0 ||
       this.answers.length > 0 ||
-      this.#needsWrite ||
       this.reads.answered.length > 0 ||
       this.#wantsReadRound
     );

@@ -218,6 +218,8 @@ export class NodeLog {
       case 'change-failed':
         // It speaks of one attempt, because a summary can repeat it after a later one has succeeded.
         return `an attempt to ${event.change === 'split' ? 'split' : 'merge'} partition ${event.partition} failed: ${event.why}`;
+      case 'rewound':
+        return `${groupsText([event.group])}: took back changes that were never answered, and applies its log again from index ${event.index}`;
       case 'snapshot-cut': {
         const { group, index, bytes, tookMs } = event;
         const took = `${Math.round(tookMs)} ms`;

@@ -18,11 +18,8 @@ import { Replica, type ReplicaStart } from './raft-groups/replica.ts';
 import type { RecoveredState } from './recovery/recover-replicas.ts';
 import { SnapshotSender } from './snapshots/snapshot-sender.ts';
 
-/**
- * Maximum number of pending proposals of a partition. Above this, messages wait in the partition's
- * inbox.
- */
-const inFlightEntriesMax = 8_192;
+/** Maximum number of a partition's commands in flight. Above this, messages wait in the partition's inbox. */
+const inFlightCommandsMax = 8_192;
 /**
  * Maximum size of the pending proposals of a partition, in bytes. Several writes of the largest
  * size.
@@ -116,7 +113,7 @@ export class GroupMaker {
       state: this.#recovered.stateOfPartition(partition),
       past,
       hooks: this.#hooks,
-      pipeline: { entries: inFlightEntriesMax, bytes: inFlightBytesMax },
+      pipeline: { commands: inFlightCommandsMax, bytes: inFlightBytesMax },
       inboxTotal,
       hashesCuts: this.#options.hashesCuts ?? false,
     });
@@ -154,8 +151,9 @@ export class GroupMaker {
     // A snapshot for this replica can leave out the large tuples that it has already applied.
     if (message.kind === MessageKind.heartbeatAnswer) {
       message.soundIndex = group.soundIndex;
+      message.soundRevision = group.durableRevision;
       message.isDamaged = group.isDamaged;
-      message.taintedIndex = group.isTainted ? group.appliedIndex : 0;
+      message.taintedIndex = group.isTainted ? group.soundIndex + 1 : 0;
     }
     if (message.snapshot === null) peers?.send(group.id, message);
     else void this.snapshotSender.send(group, message);

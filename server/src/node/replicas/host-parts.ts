@@ -22,6 +22,7 @@ import { HostMapPort } from './raft-groups/map-port.ts';
 import type { PartitionHooks } from './raft-groups/partition-group.ts';
 import { Payloads } from './raft-groups/payloads.ts';
 import type { OpenedData } from './recovery/recover-replicas.ts';
+import { Rewinder } from './recovery/rewinder.ts';
 import { Repairer } from './repair/repairer.ts';
 import { Scrubber } from './repair/scrubber.ts';
 import { SnapshotInstaller } from './snapshots/snapshot-installer.ts';
@@ -46,6 +47,7 @@ export interface HostParts {
   readonly snapshotSender: SnapshotSender;
   readonly spiller: Spiller;
   readonly repairer: Repairer;
+  readonly rewinder: Rewinder;
   readonly scrubber: Scrubber;
   readonly eraser: Eraser;
   readonly dispatcher: Dispatcher;
@@ -179,7 +181,8 @@ export function createHostParts(given: HostOptions, data: OpenedData): HostParts
   const compactor = new MemoryCompactor(clock, groups.partitions);
   const snapshotter = new Snapshotter(options, { storage, groups, life, eraser });
   const installer = new SnapshotInstaller(options, { storage, life, snapshotter, wake });
-  const work = { eraser, spiller, repairer, compactor, snapshotter, installer };
+  const rewinder = new Rewinder(options, { storage, groups, life, snapshotter, wake });
+  const work = { eraser, spiller, repairer, rewinder, compactor, snapshotter, installer };
   const loop = new TurnLoop(options, { storage, payloads, routers, groups, room, quotas, ...work });
 
   // The parts that use the loop.

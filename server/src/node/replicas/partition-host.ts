@@ -29,6 +29,7 @@ import type { Peers } from './context/peers.ts';
 import type { GroupStarter } from './group-starter.ts';
 import { createHostParts, type HostParts } from './host-parts.ts';
 import type { LocalReplicas } from './local-replicas.ts';
+import type { IndexAnswer } from './raft-groups/group.ts';
 import type { GroupsLoad } from './raft-groups/groups.ts';
 import type { MapPort } from './raft-groups/map-port.ts';
 import type { Replica } from './raft-groups/replica.ts';
@@ -229,7 +230,7 @@ export class PartitionHost {
    * leadership is confirmed first. Passes undefined if this node does not lead the group. Do not
    * call it after `close`. For `space`, see `Group.readIndex`.
    */
-  readIndex(group: GroupId, answer: (index: LogIndex | undefined) => void, space?: SpaceId): void {
+  readIndex(group: GroupId, answer: IndexAnswer, space?: SpaceId): void {
     const known = this.#parts.life.isServing ? this.#parts.groups.find(group) : undefined;
     if (known === undefined) answer(undefined);
     else known.readIndex(answer, space);
@@ -480,8 +481,11 @@ export class PartitionHost {
 
   /** This replica's copies, for the repair of another one. Undefined if the node has no replica. */
   copiesOf(partition: PartitionId, keys: readonly CopyKey[]): readonly Copy[] | undefined {
-    const state = this.#parts.groups.partition(partition)?.state;
-    return state && keys.map((key) => copyOf(state, this.#parts.storage.files, key));
+    const group = this.#parts.groups.partition(partition);
+    if (group === undefined) return undefined;
+    const copies = keys.map((key) => copyOf(group.state, this.#parts.storage.files, key));
+    // Another leader can give the same version to other contents, so only their checksum can prove them.
+    return group.isAhead ? copies.map((copy) => ({ ...copy, version: 0 })) : copies;
   }
 
   /** See `PartitionGroup.logCommand`. */
@@ -547,12 +551,25 @@ export class PartitionHost {
     return this.#parts.groups.partition(partition) !== undefined;
   }
 
-  /** Returns the state of a partition. Read it only between turns, and never change it. */
+  /** The revision up to which clients may see this node's replica of a partition (protocol L3). */
+  durableRevision(partition: PartitionId): LogIndex {
+    return this.#parts.groups.present(partition).durableRevision;
+  }
+
+  /** See `Group.whenDurable`. */
+  whenDurable(partition: PartitionId, done: (isDurable: boolean) => void): void {
+    this.#parts.groups.present(partition).whenDurable(done);
+  }
+
+  /**
+   * Returns the state of a partition. Read it only between turns, and never change it. It can be ahead of
+   * `durableRevision`.
+   */
   stateOfPartition(partition: PartitionId): PartitionState {
     return this.#parts.groups.present(partition).state;
   }
 
-  /** Calls `run` after entries of a partition were applied, at most once per turn. */
+  /** Calls `run` after more entries of a partition were applied and are durable, at most once per turn. */
   onApplied(partition: PartitionId, run: () => void): Cancel {
     const { observers } = this.#parts.groups.present(partition);
     // Wrap the function, so that the same one can be registered twice.
@@ -618,6 +635,7 @@ export class PartitionHost {
     await this.#parts.spiller.stop();
     await this.#parts.snapshotter.stop();
     await this.#parts.installer.stop();
+    await this.#parts.rewinder.stop();
     await this.#parts.replicas.idle();
     this.#parts.loop.writeCommits();
   }

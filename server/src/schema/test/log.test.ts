@@ -230,6 +230,17 @@ const part = fc.record({
   checks: fc.option(checks, { nil: undefined }),
   locked: fc.array(tuple),
 });
+const effects = fc.array(
+  fc.record({
+    kind: fc.constantFrom('insert' as const, 'increment' as const, 'remove' as const),
+    tuple: fc.option(tuple, { nil: undefined }),
+    contents: fc.option(record, { nil: undefined }),
+    fields: fc.array(
+      fc.record({ field: fc.constant(2), value: fc.nat().map((n) => encodeValue(n)) }),
+    ),
+  }),
+  { maxLength: 3 },
+);
 const abort = fc.record({
   kind: fc.constant('abort' as const),
   attempt,
@@ -295,11 +306,30 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     receipts: fc.array(fc.record({ sequence: as<Sequence>(wide), tuple })),
     returned: fc.array(as<Sequence>(wide)),
   }),
-  commit: fc.record({
-    ...{ kind: fc.constant('commit' as const), operation, part, veto: rejection },
+  'old-commit': fc.record({
+    ...{ kind: fc.constant('old-commit' as const), operation, part, veto: rejection },
     prepared: fc.option(abort, { nil: undefined }),
   }),
-  prepare: fc.record({ kind: fc.constant('prepare'), attempt, age: wide, part }),
+  'old-prepare': fc.record({ kind: fc.constant('old-prepare'), attempt, age: wide, part }),
+  commit: fc.record({
+    ...{ kind: fc.constant('commit' as const), operation, space, effects, veto: rejection },
+    ...{ report: fc.constant('sum' as const), field: fc.nat(63) },
+    prepared: fc.option(abort, { nil: undefined }),
+  }),
+  prepare: fc.record({
+    kind: fc.constant('prepare'),
+    intent: fc.record({
+      ...{
+        attempt,
+        age: wide,
+        space,
+        effects,
+        changedKeys: fc.array(fc.nat()),
+        readTuples: tuples,
+      },
+      ...{ readKeys: fc.array(fc.nat()), templates: fc.array(template, { maxLength: 2 }) },
+    }),
+  }),
   abort,
   cancel: fc.record({
     kind: fc.constant('cancel'),

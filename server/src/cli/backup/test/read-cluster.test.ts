@@ -77,7 +77,7 @@ function partitionState(): Uint8Array {
     if (each === tuples / 2) for (const id of gone) d.delete(id);
     const bytes = encodeTuple(['tuple', each, 'x'.repeat(50)]);
     const written = { slot: 0 as Slot, bytes, leaseMs: undefined };
-    const conditions = { operation: undefined, handOvers: [] };
+    const conditions = { operation: undefined };
     d.do({ kind: 'write', space: home, tuples: [written], ...conditions });
   }
   return stateOf(d);

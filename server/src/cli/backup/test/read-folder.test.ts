@@ -87,7 +87,7 @@ function logged(index: number, command: Command, level: number = levels.levelMax
 
 function written(index: number, space = 1): LogWrite {
   const tuple = { slot: 0 as Slot, bytes: encodeTuple([`number ${index}`]), leaseMs: undefined };
-  const conditions = { operation: undefined, handOvers: [] };
+  const conditions = { operation: undefined };
   const command = {
     kind: 'write',
     space: space as SpaceId,

@@ -1,12 +1,21 @@
 import { assert } from '../../../base/assert.ts';
 import { Charges } from '../../../base/call-memory.ts';
+import { flatMap } from '../../../base/flat-map.ts';
 import type { CallId, LogIndex, PartitionId, RouterId, Term, TupleId } from '../../../base/ids.ts';
 import { agesPerMs, type StateLimits, skewMsMax } from '../../../base/limits.ts';
-import type { Answer, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
-import type { Command, HandCommand, Intent } from '../../../schema/gen/log.ts';
+import type {
+  Answer,
+  BetweenLeaders,
+  FromLeader,
+  ToLeader,
+} from '../../../schema/gen/coordination.ts';
+import type { Command, Intent } from '../../../schema/gen/log.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
+import type { Outcome } from '../../partition/outcome.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import type { ComparisonMeter } from '../../partition/store/comparison-meter.ts';
+import type { Gate } from '../gate/gate.ts';
+import { RecentChanges } from '../gate/recent-changes.ts';
 import { Indexes } from '../search/indexes.ts';
 import { Queues } from '../search/job-queues/queues.ts';
 import { Search, type SearchQuery } from '../search/search.ts';
@@ -14,8 +23,8 @@ import { Searches } from '../search/searches.ts';
 import { TupleMatcher } from '../search/tuple-matcher.ts';
 import { Locks } from '../wait-queue/locks.ts';
 import { ParkedCalls } from '../wait-queue/parked-calls.ts';
-import { PendingAmounts } from '../wait-queue/pending-amounts.ts';
 import { Reservations } from '../wait-queue/reservations.ts';
+import { ReservedAmounts } from '../wait-queue/reserved-amounts.ts';
 import { WaitQueue } from '../wait-queue/wait-queue.ts';
 import { Conflicts } from './conflicts.ts';
 import type { LeaderBasics } from './leader-basics.ts';
@@ -23,16 +32,23 @@ import { LoadSample } from './load-sample.ts';
 import { chargeOf } from './message-bytes.ts';
 import { OpenReads } from './open-transaction-reads.ts';
 import { PausedSearches } from './paused-searches.ts';
-import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
+import type { InnerPorts, LeaderOptions, LeaderPorts } from './ports.ts';
 import { Budgets } from './space-budgets.ts';
 
-/** How long a log entry that can wait is held back for another one, in ms (thresholds.md). */
-const proposalWaitMs = 100;
-/** Maximum number of log entries that a leader holds back. */
-const waitingProposalsMax = 16;
+/** How long a command that can wait is held back for another one, in ms (thresholds.md). */
+const postponedMsMax = 100;
+/** Maximum number of commands that a leader holds back. */
+const postponedMax = 16;
+
+/** What the context needs of the parts that use it. */
+interface LeaderParts {
+  wound(intent: Intent): void;
+  /** Called after each command. */
+  applied(command: Command, outcome: Outcome): void;
+}
 
 /**
- * The state that all parts of a leader share, and how they log entries, answer calls and limit what
+ * The state that all parts of a leader share, and how they apply commands, answer calls and limit what
  * waits.
  */
 export class LeaderContext implements LeaderBasics {
@@ -42,12 +58,14 @@ export class LeaderContext implements LeaderBasics {
   /** The monotonic time at which it began, in ms. */
   readonly beganMs: number;
   readonly state: PartitionState;
-  readonly ports: LeaderPorts;
+  readonly ports: InnerPorts;
+  readonly gate: Gate;
+  readonly recent: RecentChanges;
   readonly limits: StateLimits;
   readonly comparisons: ComparisonMeter;
   readonly locks: Locks;
   readonly parked: ParkedCalls = new ParkedCalls();
-  readonly amounts: PendingAmounts = new PendingAmounts();
+  readonly amounts: ReservedAmounts = new ReservedAmounts();
   readonly waitQueue: WaitQueue;
   readonly reservations: Reservations = new Reservations(this);
   readonly openReads: OpenReads;
@@ -75,35 +93,34 @@ export class LeaderContext implements LeaderBasics {
   readonly intentSerials: WeakMap<Intent, number> = new WeakMap();
   /** T14: the intents whose homes can answer before they end. */
   readonly earlyIntents: WeakSet<Intent> = new WeakSet();
-  /** The intents whose outcome is in an entry in flight. */
-  readonly endingIntents: WeakSet<Intent> = new WeakSet();
   /** T10: asks the home of an intent to abort it. */
   readonly wound: (intent: Intent) => void;
-  /** Whether the entry of a definition is in flight. It can hold back tuples that are written after it. */
-  isDefining = false;
-  /** When the entries of `proposeLater` must be proposed. Infinity if there are none. */
+  /** The revision of the last command for a call. Above that of the gate, the partition is busy. */
+  lastCallRevision = 0;
+  /** When the commands of `applyLater` must be applied. Infinity if there are none. */
   waitEndMs: number = Number.POSITIVE_INFINITY;
-  readonly #waiting: [Command, Settle][] = [];
+  readonly #ports: LeaderPorts;
+  readonly #applied: LeaderParts['applied'];
+  readonly #postponed: [Command, (() => void) | undefined][] = [];
   /** The changes that `keep` has charged. */
   readonly #kept = new Set<ToLeader>();
   #serials = 0;
-  /** Numbers of entries since this leader began. */
-  #proposed = 0;
-  #applied = 0;
-  /** Stands for the last entry that was proposed. */
-  #lastSettle: Settle | undefined;
   #lastAge = 0;
 
-  constructor({ partition, epoch, state, ports }: LeaderOptions, wound: (intent: Intent) => void) {
+  constructor({ partition, epoch, state, gate, ports }: LeaderOptions, parts: LeaderParts) {
     this.partition = partition;
     this.epoch = epoch;
     this.leadership = state.revision;
     this.beganMs = ports.nowMs();
     this.state = state;
     this.ports = ports;
+    this.#ports = ports;
+    this.gate = gate;
+    this.recent = new RecentChanges(state, gate);
     this.limits = state.limits;
     this.comparisons = state.tuples.comparisons;
-    this.wound = wound;
+    this.wound = parts.wound;
+    this.#applied = parts.applied;
     this.waitQueue = new WaitQueue(this);
     this.openReads = new OpenReads(this);
     this.charges = new Charges(ports.callMemory);
@@ -133,59 +150,22 @@ export class LeaderContext implements LeaderBasics {
     return this.#lastAge;
   }
 
-  propose(command: Command, settle: Settle): void {
-    if (this.#waiting.length > 0) this.proposeWaiting();
-    this.#propose(command, settle);
+  apply(command: Command): Outcome {
+    this.applyPostponed();
+    const { meter } = this.state.tuples;
+    const before = meter.total;
+    const outcome = this.queues.taking(takenBy(command), () =>
+      this.comparisons.nested(this.limits.comparedBytesMax, () => this.#ports.apply(command)),
+    );
+    // One piece of work can serve thousands of waiters, and their tuples can be large.
+    this.comparisons.add(meter.total - before);
+    if ('operation' in command) this.lastCallRevision = this.state.revision;
+    this.#applied(command, outcome);
+    return outcome;
   }
 
-  /** Like `propose`. If the last entry of `proposeLater` is a single receipt of the same session, they become one entry. */
-  proposeHandOver(command: HandCommand, settle: Settle): void {
-    const { operation, tuples, claim, misfit } = command;
-    const [last, received] = this.#waiting.at(-1) ?? [];
-    const isOwn =
-      last?.kind === 'receipt' &&
-      last.session === operation.session &&
-      last.lowWatermark <= operation.lowWatermark;
-    if (!isOwn || last.receipts.length !== 1 || last.returned.length > 0) {
-      this.propose(command, settle);
-      return;
-    }
-    this.#waiting.pop();
-    this.proposeWaiting();
-    const [receipt] = last.receipts;
-    this.#propose({ kind: 'hand', operation, tuples, claim, misfit, receipt }, (outcome, index) => {
-      received?.({ kind: 'received' }, index);
-      settle(outcome, index);
-    });
-  }
-
-  #propose(command: Command, settle: Settle): void {
-    this.#proposed += 1;
-    this.#lastSettle = settle;
-    this.ports.propose(command, settle);
-  }
-
-  /** Call it when an entry of `propose` was applied. */
-  applied(settle: Settle): void {
-    this.#applied += 1;
-    if (this.#lastSettle === settle) this.#lastSettle = undefined;
-    this.parked.unpark(settle);
-  }
-
-  /** Number of entries that are proposed, but not yet applied. */
-  get entriesInFlight(): number {
-    return this.#proposed - this.#applied;
-  }
-
-  /** Whether an entry would not be the next one that is applied. */
-  get hasEntriesInFlight(): boolean {
-    return this.entriesInFlight > 0 || this.#waiting.length > 0;
-  }
-
-  /** Calls `run` when the entries that are proposed so far are applied. That can be now. */
-  afterEntriesInFlight(run: () => void): void {
-    if (this.#lastSettle === undefined) run();
-    else this.parked.park(this.#lastSettle, run, { age: Number.POSITIVE_INFINITY });
+  afterSync(run: () => void): void {
+    this.gate.after(this.state.revision, () => this.parked.defer(run));
   }
 
   /** Whether any call waits for a tick. */
@@ -215,16 +195,16 @@ export class LeaderContext implements LeaderBasics {
   }
 
   /**
-   * Proposes an entry together with the next one, or after `proposalWaitMs`. This saves a write to
+   * Applies a command right before the next one, or after `postponedMsMax`. This saves a write to
    * disk and messages to the followers.
    */
-  proposeLater(command: Command, settle: Settle): void {
-    if (this.#waiting.length === 0) this.waitEndMs = this.nowMs + proposalWaitMs;
-    this.#waiting.push([command, settle]);
-    if (this.#waiting.length === waitingProposalsMax) this.proposeWaiting();
+  applyLater(command: Command, done?: () => void): void {
+    if (this.#postponed.length === 0) this.waitEndMs = this.nowMs + postponedMsMax;
+    this.#postponed.push([command, done]);
+    if (this.#postponed.length === postponedMax) this.applyPostponed();
   }
 
-  /** Proposes the entries of `proposeLater` that have waited long enough, and ends what has timed out. */
+  /** Applies the commands of `applyLater` that have waited long enough, and ends what has timed out. */
   tick(): void {
     const { nowMs } = this;
     this.parked.tick(nowMs);
@@ -233,13 +213,19 @@ export class LeaderContext implements LeaderBasics {
     this.pausedSearches.tick();
     this.queues.tick();
     this.indexes.tick();
-    if (this.nowMs >= this.waitEndMs) this.proposeWaiting();
+    this.recent.tick();
+    if (this.nowMs >= this.waitEndMs) this.applyPostponed();
   }
 
-  /** Proposes the entries of `proposeLater` now. */
-  proposeWaiting(): void {
+  /** Applies the commands of `applyLater` now. Returns whether there were any. */
+  applyPostponed(): boolean {
+    if (this.#postponed.length === 0) return false;
     this.waitEndMs = Number.POSITIVE_INFINITY;
-    for (const [command, settle] of this.#waiting.splice(0)) this.#propose(command, settle);
+    for (const [command, done] of this.#postponed.splice(0)) {
+      this.apply(command);
+      done?.();
+    }
+    return true;
   }
 
   /**
@@ -260,7 +246,7 @@ export class LeaderContext implements LeaderBasics {
     this.#kept.delete(request);
   }
 
-  /** Checks what remains while no entry is in flight. `unadmitted`: how many requests wait for their session. */
+  /** Checks what remains of calls. `unadmitted`: how many requests wait for their session. */
   verify(unadmitted: number): void {
     const { locks, reservations, queues, parked, searches } = this;
     locks.verify((taker) => reservations.has(taker));
@@ -272,8 +258,36 @@ export class LeaderContext implements LeaderBasics {
     );
   }
 
-  answer(to: RouterId, call: CallId, answer: Answer): void {
-    this.ports.send(to, this.#message(call, answer));
+  answer(
+    to: RouterId,
+    call: CallId,
+    answer: Answer,
+    revision: LogIndex = this.state.revision,
+  ): void {
+    const message = this.#message(call, answer);
+    this.gate.after(revision, () => this.#ports.send(to, message));
+  }
+
+  /** L2: like `answer`, but also waits until a quorum has confirmed the leadership. */
+  answerConfirmed(
+    to: RouterId,
+    call: CallId,
+    answer: Answer,
+    revision: LogIndex = this.state.revision,
+  ): void {
+    this.ports.confirm(() => this.answer(to, call, answer, revision));
+  }
+
+  sendLeader(
+    to: PartitionId,
+    message: BetweenLeaders,
+    revision: LogIndex = this.state.revision,
+  ): void {
+    this.gate.after(revision, () => this.#ports.sendLeader(to, message));
+  }
+
+  sendLocal(message: FromLeader): void {
+    this.gate.after(this.state.revision, () => this.#ports.sendLocal(message));
   }
 
   /**
@@ -302,4 +316,11 @@ export class LeaderContext implements LeaderBasics {
     }
     return { ...answer, call, partition, epoch };
   }
+}
+
+function takenBy(command: Command): readonly TupleId[] {
+  if (command.kind === 'hand') return command.tuples;
+  if (command.kind !== 'commit' && command.kind !== 'prepare') return [];
+  const { effects } = command.kind === 'commit' ? command : command.intent;
+  return flatMap(effects, ({ tuple, isTaken }) => (isTaken && tuple ? [tuple] : []));
 }

@@ -76,8 +76,6 @@ export class OpenRead {
   reservation: Reservation | undefined;
   /** If a run after a conflict has begun with it: the id of that transaction. */
   rerunOf: number | undefined;
-  /** Number of entries in flight that rely on it. */
-  pins = 0;
   /** Set while its transaction waits. It can then no longer commit. */
   onChanged: ((cause: TupleId | 0) => void) | undefined;
   /** Called when it can no longer commit, at least once. */
@@ -229,15 +227,6 @@ export class OpenReads implements RowObserver {
     }
   }
 
-  /** Keeps the reservations of these reads while an entry that relies on them is in flight. */
-  pin(reads: readonly OpenRead[], by: 1 | -1): void {
-    for (const read of reads) {
-      read.pins += by;
-      if (read.reservation !== undefined) read.reservation.pins += by;
-      if (read.isClosed) this.#unreserve(read);
-    }
-  }
-
   #unreserve({ reservation }: OpenRead): void {
     if (reservation !== undefined) this.#context.reservations.end(reservation);
   }
@@ -265,11 +254,6 @@ export class OpenReads implements RowObserver {
   /** Call it when keys of the space mean something else, or it is dropped. */
   invalidateSpace(space: SpaceId): void {
     for (const read of this.#bySpace.get(space)) this.#invalidate(read);
-  }
-
-  /** Call it after a split, because this leader no longer sees all changes of what was read. */
-  invalidateAll(): void {
-    for (const read of this.#all.values()) this.#invalidate(read);
   }
 
   /**
@@ -395,7 +379,7 @@ export class OpenReads implements RowObserver {
       if (isEdit || isLacked || (read.hasNewStates && read.onChanged)) changed.add(read);
     }
     for (const read of changed) {
-      if (read.onChanged === undefined && read.pins === 0) {
+      if (read.onChanged === undefined) {
         this.#context.conflicts.blame(read.counter, row);
         this.#keepForRerun(read);
       }

@@ -1,4 +1,4 @@
-/** Parks a call until other calls or entries are out of its way. */
+/** Parks a call until other calls are out of its way. */
 import type { TupleId } from '../../../base/ids.ts';
 import type { Intent } from '../../../schema/gen/log.ts';
 import { interruption } from '../../partition/jobs/job-life.ts';
@@ -18,14 +18,21 @@ export function awaitClient(
   resume: () => void,
 ): void {
   context.parked.park(tuple, resume, { untilMs, age: Number.POSITIVE_INFINITY });
-  // The tuple's receipt can be one of the entries that wait.
-  context.proposeWaiting();
-  // Semantics 15.14: a put need not wait for a late job. The partition learns the time only from an entry.
-  if (hasBecomeLate(context, tuple))
-    context.propose({ kind: 'expire', tuples: [] }, () => context.parked.unpark(tuple));
+  // The tuple's receipt can be one of the commands that wait.
+  context.applyPostponed();
+  // Semantics 15.14: a put need not wait for a late job.
+  if (!hasBecomeLate(context, tuple)) return;
+  logTime(context);
+  context.parked.unpark(tuple);
 }
 
-function hasBecomeLate({ state, ports }: LeaderContext, tuple: TupleId): boolean {
+/** Moves the clock of the state to the present. It learns the time only from commands. */
+export function logTime(context: LeaderContext): void {
+  context.apply({ kind: 'expire', tuples: [] });
+}
+
+/** Whether a job has missed its deadline since the last command. */
+export function hasBecomeLate({ state, ports }: LeaderContext, tuple: TupleId): boolean {
   const row = state.tuples.rowOf(tuple);
   if (row === noRow || interruption(state, row, state.timestampMs) !== undefined) return false;
   return interruption(state, row, ports.timestampMs()) !== undefined;

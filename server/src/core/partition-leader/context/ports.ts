@@ -1,14 +1,7 @@
 /** Functions that connect a leader to the rest of the node. */
 
 import type { CallMemory } from '../../../base/call-memory.ts';
-import type {
-  LogIndex,
-  PartitionId,
-  RouterId,
-  SpaceId,
-  Term,
-  TimestampMs,
-} from '../../../base/ids.ts';
+import type { PartitionId, RouterId, SpaceId, Term, TimestampMs } from '../../../base/ids.ts';
 import type { BetweenLeaders, FromLeader, Full } from '../../../schema/gen/coordination.ts';
 import type { Command, MergeCommand } from '../../../schema/gen/log.ts';
 import type { SpaceQuotas, SpaceRecord } from '../../../schema/gen/map.ts';
@@ -16,10 +9,8 @@ import type { RequestRejection } from '../../../schema/rejections.ts';
 import type { Lineage } from '../../cluster/lineage.ts';
 import type { Outcome } from '../../partition/outcome.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import type { Gate } from '../gate/gate.ts';
 import type { Growth } from './growth.ts';
-
-/** Receives the outcome of a proposal and its log index. */
-export type Settle = (outcome: Outcome, index: LogIndex) => void;
 
 /** What a leader reads from this node's cluster map, which can be outdated. */
 export interface MapInfo {
@@ -42,11 +33,8 @@ export interface MapInfo {
  * methods runs.
  */
 export interface LeaderPorts {
-  /**
-   * Appends an entry to the log. When the entry is applied, the owner passes
-   * `settle` to `applied`, if this leader still leads.
-   */
-  propose(command: Command, settle: Settle): void;
+  /** Applies a command to the state, and appends it to the log. Throws if that ends the leadership. */
+  apply(command: Command): Outcome;
   /** M3: logs this entry after those in flight, as the last one of this leadership. No other calls arrive meanwhile. */
   merge(command: MergeCommand): void;
   send(to: RouterId, message: FromLeader): void;
@@ -80,12 +68,12 @@ export interface LeaderPorts {
   readonly callMemory: CallMemory;
   readonly map: MapInfo;
   /**
-   * Whether the partition can propose more entries. Calls that continue after a wait check this.
+   * Whether the log has room for more commands in flight. Calls that continue after a wait check this.
    */
   hasRoom(): boolean;
   /** Monotonic time of the current message, entry or tick, in ms. */
   nowMs(): number;
-  /** The timestamp of an entry that is proposed now. */
+  /** The timestamp of a command that is applied now. */
   timestampMs(): TimestampMs;
   /**
    * L2: calls `run` when a quorum has confirmed that this leader still led after the call of
@@ -94,10 +82,14 @@ export interface LeaderPorts {
   confirm(run: () => void): void;
 }
 
+/** The ports that all parts of a leader can use. */
+export type InnerPorts = Omit<LeaderPorts, 'apply' | 'send' | 'sendLocal' | 'sendLeader'>;
+
 export interface LeaderOptions {
   readonly partition: PartitionId;
   readonly epoch: Term;
   readonly state: PartitionState;
+  readonly gate: Gate;
   readonly ports: LeaderPorts;
 }
 

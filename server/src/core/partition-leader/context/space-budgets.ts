@@ -26,8 +26,6 @@ const shortReasonLength = 16;
 /** The budgets of the spaces that have a quota of bytes. Other spaces have no limit. */
 export class Budgets {
   readonly #context: LeaderBasics;
-  /** The spaces with a `forget-requests` entry in flight. */
-  readonly #forgetting = new Set<SpaceId>();
 
   constructor(context: LeaderBasics) {
     this.#context = context;
@@ -75,15 +73,12 @@ export class Budgets {
    * oldest ones go, because no client can free them, and rejecting changes would stop workers for minutes.
    */
   makeRoom({ operation: request }: Mutate): void {
-    if (request?.kind !== 'request' || this.#forgetting.has(request.space)) return;
+    if (request?.kind !== 'request') return;
     const { state, ports } = this.#context;
     const { space } = request;
     if (state.requests.heldFor(space) < this.shareBytes(space)) return;
     if (ports.requestBytesFor(space) < this.budgetBytes(space)) return;
-    this.#forgetting.add(space);
-    this.#context.propose({ kind: 'forget-requests', request }, () =>
-      this.#forgetting.delete(space),
-    );
+    this.#context.apply({ kind: 'forget-requests', request });
   }
 
   /** A job must always be able to fail or be cancelled. If its space has no room, the reason is cut off instead. */

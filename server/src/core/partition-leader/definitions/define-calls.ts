@@ -37,6 +37,7 @@ interface Asked {
 export class DefineCalls {
   readonly #context: LeaderContext;
   readonly #waiting = new Fifo<Asked>();
+  #isDefining = false;
 
   constructor(context: LeaderContext) {
     this.#context = context;
@@ -56,11 +57,12 @@ export class DefineCalls {
   }
 
   #resume(): void {
-    while (!this.#context.isDefining && this.#waiting.size > 0) {
+    while (!this.#isDefining && this.#waiting.size > 0) {
       const asked = this.#waiting.shift() as Asked;
       const { space, definition } = asked.message;
       const answer = this.#answerNow(asked.message);
-      if (answer !== undefined) this.#context.ports.confirm(() => this.#answer(asked, answer));
+      if (answer !== undefined)
+        this.#context.answerConfirmed(asked.from, asked.message.call, answer);
       else if (definition !== undefined)
         this.#log(asked, definition, needsCheck(this.#context.state, space, definition));
     }
@@ -118,28 +120,22 @@ export class DefineCalls {
     const { definitions, tuples } = this.#context.state;
     const replaced = definitions.overlapping(space, definition).map((each) => each.definition);
     const finish = (answer: Answer): void => {
-      this.#answer(asked, answer);
-      this.#next();
+      this.#context.answer(asked.from, asked.message.call, answer);
+      this.#context.afterSync(() => {
+        this.#isDefining = false;
+        this.#resume();
+      });
     };
     const succeed = (): void => finish({ kind: 'definitions', definitions: [] });
-    this.#context.isDefining = true;
-    this.#context.propose({ kind: 'define', space, definition, isPreparation }, (outcome) => {
-      if (outcome.kind === 'prepared') this.#log(asked, definition, !outcome.isComplete);
-      else if (outcome.kind === 'conflict') finish(contradicted(definition, outcome.conflict));
-      else if (outcome.kind !== 'done') finish(spaceDropped);
-      else if (tuples.counts(space).waiting > 0 && changesOrder(replaced, definition))
-        reorderWaits(this.#context, space, definition, succeed);
-      else succeed();
-    });
-  }
-
-  #next(): void {
-    this.#context.isDefining = false;
-    this.#resume();
-  }
-
-  #answer({ from, message }: Asked, answer: Answer): void {
-    this.#context.answer(from, message.call, answer);
+    this.#isDefining = true;
+    const outcome = this.#context.apply({ kind: 'define', space, definition, isPreparation });
+    if (outcome.kind === 'prepared')
+      this.#context.afterSync(() => this.#log(asked, definition, !outcome.isComplete));
+    else if (outcome.kind === 'conflict') finish(contradicted(definition, outcome.conflict));
+    else if (outcome.kind !== 'done') finish(spaceDropped);
+    else if (tuples.counts(space).waiting > 0 && changesOrder(replaced, definition))
+      reorderWaits(this.#context, space, definition, succeed);
+    else succeed();
   }
 }
 

@@ -10,7 +10,6 @@ import type { NamedReader } from '../../partition/events/named-readers.ts';
 import { isDropped, lackOfRoom, spaceDropped, tooManyDeliveries } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OutboxMessages } from '../tuples/outbox-delivery.ts';
-import type { Takes } from '../tuples/takes.ts';
 import { EventTuples } from './event-tuples.ts';
 
 /**
@@ -23,18 +22,14 @@ const outboxBytesMax = 4_194_304;
 
 export class ReaderCalls {
   readonly #context: LeaderContext;
-  readonly #takes: Takes;
   readonly #outboxMessages: OutboxMessages;
   /** When each reader was served last. The one that has waited longest is next. */
   readonly #turns = new WeakMap<NamedReader, number>();
-  /** The readers whose oldest events are in an entry in flight. */
-  readonly #writing = new Set<NamedReader>();
   /** `NamedReaders.changes` when the leader last looked for events. */
   #seenChanges = -1;
 
-  constructor(context: LeaderContext, takes: Takes, outboxMessages: OutboxMessages) {
+  constructor(context: LeaderContext, outboxMessages: OutboxMessages) {
     this.#context = context;
-    this.#takes = takes;
     this.#outboxMessages = outboxMessages;
   }
 
@@ -44,25 +39,30 @@ export class ReaderCalls {
     const answer = (): void => this.#answer(from, message);
     if (isDropped(this.#context, space)) this.#context.answer(from, call, spaceDropped);
     else if (request.kind === 'list') ports.confirm(answer);
-    else if (request.kind === 'delete') this.#log(space, request, answer);
-    else {
+    else if (request.kind === 'delete') {
+      this.#log(space, request);
+      answer();
+    } else {
       const known = state.readers.get(space, request.options.name);
       const full = lackOfRoom(this.#context);
       if (known !== undefined && known.options.id >= request.options.id) ports.confirm(answer);
       else if (full) this.#context.answer(from, call, { ...full, kind: 'rejected' });
-      else this.#log(space, request, answer);
+      else {
+        this.#log(space, request);
+        answer();
+      }
     }
   }
 
   /** Call it at the end of each turn. Logs the tuples of new events, as far as there is room. */
   flush(): void {
     const { state, ports, limits } = this.#context;
-    if (state.readers.changes === this.#seenChanges) return;
+    if (state.readers.changes === this.#seenChanges || !ports.hasRoom()) return;
     this.#seenChanges = state.readers.changes;
     if (state.outbox.bytes > outboxBytesMax) return;
     const due = [...state.readers.spaces].flatMap(([space, { readers }]) =>
       [...(this.#isFull(space) ? [] : readers.values())]
-        .filter((reader) => reader.count > 0 && !this.#writing.has(reader))
+        .filter((reader) => reader.count > 0)
         .map((reader) => ({ space, reader, turn: this.#turns.get(reader) ?? 0 })),
     );
     let bytesLeft = limits.batchBytesMax;
@@ -81,7 +81,7 @@ export class ReaderCalls {
       const limit = this.#bytesMax(space);
       const isNew = limit !== bytesMax && mapTimestampMs <= ports.map.timestampMs;
       const mustLog = bytes > limit ? this.#isFull(space) : isNew;
-      if (mustLog && ports.hasRoom()) this.#log(space, undefined, () => undefined);
+      if (mustLog && ports.hasRoom()) this.#log(space, undefined);
     }
   }
 
@@ -115,28 +115,14 @@ export class ReaderCalls {
     ) as PartitionId;
     const written = tuples.length > 0 ? { partition, tuples } : undefined;
     const { name, id } = reader.options;
-    this.#writing.add(reader);
-    const change = { kind: 'advance', name, id, through, written } as const;
-    this.#log(
-      space,
-      change,
-      () => this.#writing.delete(reader),
-      partition === source ? tuples : [],
-    );
+    this.#log(space, { kind: 'advance', name, id, through, written });
     return bytes;
   }
 
-  /** `tuples` are those that the entry writes in this partition. */
-  #log(
-    space: SpaceId,
-    change: ReaderChange | undefined,
-    done: () => void,
-    tuples: readonly NewTuple[] = [],
-  ): void {
+  #log(space: SpaceId, change: ReaderChange | undefined): void {
     const { timestampMs: mapTimestampMs } = this.#context.ports.map;
     const bytesMax = this.#bytesMax(space);
-    const slots = tuples.map(({ slot }) => slot);
-    this.#takes.logWrites({ kind: 'reader', space, bytesMax, mapTimestampMs, change }, slots, done);
+    this.#context.apply({ kind: 'reader', space, bytesMax, mapTimestampMs, change });
   }
 
   #bytesMax(space: SpaceId): number {

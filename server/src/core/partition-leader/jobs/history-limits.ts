@@ -10,7 +10,6 @@ export class HistoryLimits {
   readonly #context: LeaderBasics;
   #seen: MapInfo['quotas'] | undefined;
   #seenDoneBytesMax = Number.POSITIVE_INFINITY;
-  #inFlight = 0;
 
   constructor(context: LeaderBasics) {
     this.#context = context;
@@ -21,9 +20,7 @@ export class HistoryLimits {
     const { ports } = this.#context;
     const { quotas } = ports.map;
     const doneBytesMax = ports.doneBytesMax();
-    const isSeen = quotas === this.#seen && doneBytesMax === this.#seenDoneBytesMax;
-    // Wait for entries in flight, because the map is compared with the applied limits.
-    if (isSeen || this.#inFlight > 0) return;
+    if (quotas === this.#seen && doneBytesMax === this.#seenDoneBytesMax) return;
     this.#seen = quotas;
     this.#seenDoneBytesMax = doneBytesMax;
     this.#refreshHistories(doneBytesMax);
@@ -39,10 +36,7 @@ export class HistoryLimits {
       const bytesMax = Math.min(doneBytesMax, fittingBytes);
       if (known === undefined ? keepMs === 0 : known.mapTimestampMs > mapTimestampMs) continue;
       if (known?.keepMs === keepMs && known.bytesMax === bytesMax) continue;
-      this.#inFlight += 1;
-      this.#context.propose({ kind: 'keep-done', space, mapTimestampMs, keepMs, bytesMax }, () => {
-        this.#inFlight -= 1;
-      });
+      this.#context.apply({ kind: 'keep-done', space, mapTimestampMs, keepMs, bytesMax });
     }
   }
 }

@@ -8,7 +8,7 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-costs.ts';
 import { everything } from '../search/conditions.ts';
 
-/** Call it when the definition is in force. Logs one entry at a time, because a million jobs can wait. */
+/** Call it when the definition is in force. Applies one command for each sync, because a million jobs can wait. */
 export function reorderWaits(
   context: LeaderContext,
   space: SpaceId,
@@ -24,7 +24,10 @@ export function reorderWaits(
   const log = (rest: Iterator<TupleId[], undefined>): void => {
     const { value: batch } = rest.next();
     if (batch === undefined) done();
-    else context.propose({ kind: 'reorder-waits', tuples: batch }, () => log(rest));
+    else {
+      context.apply({ kind: 'reorder-waits', tuples: batch });
+      context.afterSync(() => log(rest));
+    }
   };
   const found = (): void => {
     const jobs = search.rows().map((row) => tuples.idOf(row));

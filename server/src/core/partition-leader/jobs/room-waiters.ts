@@ -29,7 +29,7 @@ export class RoomWaiters {
     if (nowMs < this.#checkAtMs) return;
     this.#checkAtMs = nowMs + checkEveryMs;
     this.problem = undefined;
-    for (const [space, rows] of state.jobs.withoutRoom) this.#wake(space, rows);
+    for (const [space, rows] of [...state.jobs.withoutRoom]) this.#wake(space, rows);
   }
 
   #wake(space: SpaceId, rows: ReadonlySet<Row>): void {
@@ -48,10 +48,7 @@ export class RoomWaiters {
     }
     const [claims] = batches(limits, woken, ({ tuple }) => jobsWork(state, [tuple]));
     if (claims !== undefined)
-      this.#context.propose(
-        { kind: 'settle', operation: undefined, space, claims },
-        () => undefined,
-      );
+      this.#context.apply({ kind: 'settle', operation: undefined, space, claims });
   }
 
   /** A job that needs an unknown amount waits until most of the reserve is free. */

@@ -1,8 +1,8 @@
 /**
  * Cancels, deletes or retries all jobs that match a template (protocol B1).
  *
- * A running job can write its next stage before the entry that cancels it is applied. So a sweep also changes
- * the matches that appear while it lasts. It logs that in the turn in which they appear, and so before any
+ * A running job can write its next stage before the sweep reaches it. So a sweep also changes
+ * the matches that appear while it lasts. It does that in the turn in which they appear, and so before any
  * worker can complete them.
  */
 
@@ -12,7 +12,7 @@ import type { Intent } from '../../../schema/gen/log.ts';
 import { namesTupleState } from '../../../schema/gen/results.ts';
 import { totalsOf } from '../../partition/change-counts.ts';
 import { firstJobs, isSelectable } from '../../partition/jobs/cancel.ts';
-import { noRow, type Row, stateNumbers } from '../../partition/store/rows.ts';
+import { type Row, stateNumbers } from '../../partition/store/rows.ts';
 import type { RowObserver } from '../../partition/store/tuple-store.ts';
 import {
   isDropped,
@@ -35,7 +35,7 @@ interface Sweep {
   message: SweepMessage;
   /** Undefined when it has ended. */
   search: Search | undefined;
-  /** The matches that the search has found and no entry has named yet, the oldest last. */
+  /** The matches that the search has found and no command has named yet, the oldest last. */
   backlog: TupleId[];
   /** Tuples that have changed since the sweep began, and were not compared yet. */
   readonly arrived: Set<TupleId>;
@@ -43,12 +43,10 @@ interface Sweep {
   readonly done: Set<TupleId>;
   /** How often it waits for intents, which lock its matches or may add some. */
   blocked: number;
-  /** Numbers of its entries: the last one, the last one that is applied, and the last one of the backlog. */
-  proposed: number;
-  applied: number;
-  lastOfBacklog: number;
-  /** It is answered when this entry is applied. Undefined if that is not known yet, Infinity after the answer. */
-  answerAt: number | undefined;
+  /** The revision of its last command for the backlog. The next one follows when that is durable. */
+  backlogRevision: number;
+  /** Whether its present round is answered. */
+  isAnswered: boolean;
 }
 
 export class Sweeps implements RowObserver {
@@ -74,7 +72,7 @@ export class Sweeps implements RowObserver {
     const answer = (its: Answer): void => this.#context.answer(from, call, its);
     if (round === 'last' && known !== undefined) {
       known.message = message;
-      known.answerAt = undefined;
+      known.isAnswered = false;
       this.#awaitChangers(known);
       return;
     }
@@ -117,10 +115,8 @@ export class Sweeps implements RowObserver {
       arrived: new Set(),
       done: new Set(),
       blocked: 0,
-      proposed: 0,
-      applied: 0,
-      lastOfBacklog: 0,
-      answerAt: undefined,
+      backlogRevision: 0,
+      isAnswered: false,
     };
     const found = (): void => {
       sweep.search = undefined;
@@ -152,22 +148,20 @@ export class Sweeps implements RowObserver {
     }
   }
 
-  /** Logs the next entries, and answers the sweeps that are complete. */
+  /** Changes the next matches, and answers the sweeps that are complete. */
   flush(): void {
-    // These tuples count as handed over until additional entries have returned them (semantics 4.20).
-    const areReturning = this.#context.state.returns.count > 0;
+    const { state, gate } = this.#context;
     this.hasSlices = false;
     for (const sweep of this.#sweeps.values()) {
       this.#changeArrived(sweep);
-      if (sweep.search !== undefined || sweep.applied < sweep.lastOfBacklog) continue;
+      if (sweep.search !== undefined || sweep.backlogRevision > gate.durable) continue;
       if (sweep.backlog.length > 0) {
-        this.#propose(sweep, sweep.backlog);
-        sweep.lastOfBacklog = sweep.proposed;
-      } else if (sweep.arrived.size === 0 && sweep.blocked === 0 && !areReturning) {
-        // Later entries are for tuples that other clients write meanwhile. That may never end.
-        sweep.answerAt ??= sweep.proposed;
-        if (sweep.applied >= sweep.answerAt) this.#answer(sweep);
+        this.#change(sweep, sweep.backlog);
+        sweep.backlogRevision = state.revision;
       }
+      // Returning tuples count as handed over until more commands have returned them (semantics 4.20).
+      const open = sweep.backlog.length + sweep.arrived.size + sweep.blocked + state.returns.count;
+      if (open === 0 && !sweep.isAnswered) this.#answer(sweep);
     }
   }
 
@@ -190,11 +184,11 @@ export class Sweeps implements RowObserver {
     }
     this.hasSlices ||= sweep.arrived.size > 0 && ports.hasRoom();
     matches.reverse();
-    while (matches.length > 0) this.#propose(sweep, matches);
+    while (matches.length > 0) this.#change(sweep, matches);
   }
 
-  /** Logs one entry, for tuples that it removes from the end of the list. */
-  #propose(sweep: Sweep, ids: TupleId[]): void {
+  /** Applies one command, for tuples that it removes from the end of the list. */
+  #change(sweep: Sweep, ids: TupleId[]): void {
     const { state, limits, budgets } = this.#context;
     const { selection, request, change: wanted } = sweep.message;
     const change =
@@ -204,32 +198,25 @@ export class Sweeps implements RowObserver {
     const next = ids.slice(-limits.batchTuplesMax).reverse();
     const tuples = firstJobs(state, next, selection);
     ids.length -= tuples.length;
-    sweep.proposed += 1;
-    this.#context.propose(
-      { kind: 'change-jobs', selection, tuples, change, request },
-      (outcome) => {
-        sweep.applied += 1;
-        const {
-          tuples: changed = [],
-          unreached = [],
-          count = 0,
-        } = outcome.kind === 'changed' ? outcome : {};
-        for (const id of changed) sweep.done.add(id);
-        // Report it at once, because a split can end this leadership before the sweep ends.
-        if (count > 0)
-          this.#context.answer(sweep.from, sweep.message.call, { kind: 'counted', count });
-        for (const id of unreached) {
-          const intent = state.intents.protectorOf(state.tuples.rowOf(id));
-          this.#awaitIntents(sweep, intent ? [intent] : [], id);
-        }
-        // A job that was completed before this entry may have written its next stage. A job that is still
-        // returning to the space needs another entry.
-        const hasEscaped = (id: TupleId): boolean =>
-          !sweep.done.has(id) && (state.tuples.rowOf(id) === noRow || state.returns.count > 0);
-        if (Number.isFinite(sweep.answerAt) && (unreached.length > 0 || tuples.some(hasEscaped)))
-          sweep.answerAt = undefined;
-      },
-    );
+    const outcome = this.#context.apply({
+      kind: 'change-jobs',
+      selection,
+      tuples,
+      change,
+      request,
+    });
+    if (outcome.kind !== 'changed') return;
+    const { count } = outcome;
+    for (const id of outcome.tuples) {
+      sweep.done.add(id);
+      sweep.arrived.delete(id);
+    }
+    // Report it at once, because a split can end this leadership before the sweep ends.
+    if (count > 0) this.#context.answer(sweep.from, sweep.message.call, { kind: 'counted', count });
+    for (const id of outcome.unreached) {
+      const intent = state.intents.protectorOf(state.tuples.rowOf(id));
+      this.#awaitIntents(sweep, intent ? [intent] : [], id);
+    }
   }
 
   /** T4: waits for the intents that could change the matches, because their transactions may have committed. */
@@ -248,21 +235,20 @@ export class Sweeps implements RowObserver {
   }
 
   #answer(sweep: Sweep): void {
-    const { ports, state } = this.#context;
+    const { state } = this.#context;
     const { from, message } = sweep;
     for (const [totalOf, count] of message.request ? totalsOf(state, message.request) : [])
       if (count > 0) this.#context.answer(from, message.call, { kind: 'counted', count, totalOf });
-    sweep.answerAt = Number.POSITIVE_INFINITY;
+    sweep.isAnswered = true;
     // An outdated leader may have found too few jobs (L2).
-    const answer = (): void =>
-      ports.confirm(() => this.#context.answer(from, message.call, { kind: 'done' }));
+    const answer = (): void => this.#context.answerConfirmed(from, message.call, { kind: 'done' });
     if (message.round !== 'first') {
       this.#drop(sweep);
       answer();
       return;
     }
     // The next stages of jobs that were completed here must arrive while their partitions still sweep.
-    if (!this.#outboxMessages.whenAllDelivered(answer)) sweep.answerAt = undefined;
+    if (!this.#outboxMessages.whenAllDelivered(answer)) sweep.isAnswered = false;
   }
 
   #drop(sweep: Sweep): void {

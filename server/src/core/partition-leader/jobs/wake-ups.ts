@@ -26,8 +26,6 @@ interface Attempt {
 
 export class WakeUps {
   readonly #context: LeaderBasics;
-  /** The jobs that entries in flight wake. */
-  readonly #waking = new Set<TupleId>();
   readonly #attempts = new Map<TupleId, Attempt>();
 
   constructor(context: LeaderBasics) {
@@ -42,25 +40,22 @@ export class WakeUps {
   receive({ from, jobs }: Wake): void {
     const { state, ports, limits } = this.#context;
     const confirm = (woken: readonly ClaimKey[]): void =>
-      ports.sendLeader(from, { kind: 'woken', jobs: woken });
+      this.#context.sendLeader(from, { kind: 'woken', jobs: woken });
     const isWoken = ({ tuple }: ClaimKey): boolean =>
       state.jobs.of(state.tuples.rowOf(tuple)).wait?.isWoken === true;
-    const known = jobs.filter((job) => waitExists(state, job) && !this.#waking.has(job.tuple));
+    const known = jobs.filter((job) => waitExists(state, job));
     if (known.some(isWoken)) confirm(known.filter(isWoken));
     const asleep = known.filter((job) => !isWoken(job));
     for (const batch of batches(limits, asleep, ({ tuple }) => jobsWork(state, [tuple]))) {
       if (!ports.hasRoom()) return;
-      for (const { tuple } of batch) this.#waking.add(tuple);
-      this.#context.propose({ kind: 'wake', jobs: batch }, () => {
-        for (const { tuple } of batch) this.#waking.delete(tuple);
-        confirm(batch);
-      });
+      this.#context.apply({ kind: 'wake', jobs: batch });
+      confirm(batch);
     }
   }
 
   /** Starts the steps that are due. */
   flush(): void {
-    const { state, ports, nowMs, partition, epoch } = this.#context;
+    const { state, nowMs, partition, epoch } = this.#context;
     const { jobs, tuples } = state;
     if (jobs.dueWaits.size + this.#attempts.size === 0) return;
     for (const [tuple, { job, endMs }] of this.#attempts)
@@ -72,7 +67,7 @@ export class WakeUps {
       const job = keyOfWait(state, row, wait);
       const [space, sinceMs] = [tuples.rows.space(row), tuples.rows.writtenAtMs(row)];
       this.#attempts.set(job.tuple, { job, endMs: nowMs + stepMsMax });
-      ports.sendLocal({
+      this.#context.sendLocal({
         kind: 'step-due',
         call: noCall,
         partition,
@@ -89,10 +84,7 @@ export class WakeUps {
   failed({ job, isShort, failure }: StepFailed): void {
     const attempt = this.#attempts.get(job.tuple);
     if (attempt?.job.revision !== job.revision) return;
-    const tryAgain = (): void => {
-      attempt.endMs = this.#context.nowMs + stepPauseMs;
-    };
-    if (!isShort && failure === undefined) tryAgain();
-    else this.#context.propose({ kind: 'wait-again', job, failure }, tryAgain);
+    if (isShort || failure !== undefined) this.#context.apply({ kind: 'wait-again', job, failure });
+    attempt.endMs = this.#context.nowMs + stepPauseMs;
   }
 }

@@ -102,7 +102,7 @@ export class Indexes implements RowObserver {
   }
 
   #update(row: Row, change: RowChange): void {
-    const { tuples, appliedIndex, limits, dropped } = this.#host.state;
+    const { tuples, revision, limits, dropped } = this.#host.state;
     const space = tuples.rows.space(row);
     const own = this.#spaces.get(space);
     if (own === undefined) return;
@@ -111,8 +111,8 @@ export class Indexes implements RowObserver {
       own.dropAll();
       return;
     }
-    if (this.#entry !== appliedIndex) this.#upkeepBytes = 0;
-    this.#entry = appliedIndex;
+    if (this.#entry !== revision) this.#upkeepBytes = 0;
+    this.#entry = revision;
     const { bytes } = this.#host.state.tuples.comparisons;
     own.update(row, change, bytes + limits.indexUpkeepBytesMax - this.#upkeepBytes);
     const upkeepBytes = this.#host.state.tuples.comparisons.bytes - bytes;

@@ -60,8 +60,6 @@ export class SessionGate {
    * sent nothing but takes, so only a hand-over can have created an entry.
    */
   readonly #open = new Map<SessionId, 'takes' | 'changes'>();
-  /** Sessions whose END entry is in flight. */
-  readonly #ending = new Set<SessionId>();
   #requests = 0;
 
   /** `resume` receives the parked requests in order, when their session is known or has ended. */
@@ -167,7 +165,7 @@ export class SessionGate {
     }
     if (message.kind === 'acknowledge') {
       this.#open.set(session, 'changes');
-      this.#context.propose({ kind: 'know', session }, () => undefined);
+      this.#context.apply({ kind: 'know', session });
     }
     return message;
   }
@@ -175,35 +173,31 @@ export class SessionGate {
   /**
    * S2: logs the end of a session once, and confirms it to the home each time the home asks.
    *
-   * If the session has no entry here, its end needs none: `dropTakes` removes its waiting takes, unless a
-   * hand-over is in flight. The leadership must be confirmed, because a newer leader may have logged an
-   * entry. Later requests of the session ask its home again.
+   * If the session has no entry here, its end needs none: `dropTakes` removes its waiting takes. The leadership
+   * must be confirmed, because a newer leader may have logged an entry. Later requests of the session ask its home again.
    */
-  deliverEnd(session: SessionId, dropTakes: (session: SessionId) => boolean): void {
+  deliverEnd(session: SessionId, dropTakes: (session: SessionId) => void): void {
     const { state, partition, ports } = this.#context;
     const home = partitionOf(session);
     const layout = state.family.layout || undefined;
     const confirm = (): void =>
-      ports.sendLeader(home, { kind: 'end-applied', session, from: partition, layout });
+      this.#context.sendLeader(home, { kind: 'end-applied', session, from: partition, layout });
     if (state.sessions.state(session) === 'ended') {
       confirm();
       return;
     }
-    if (this.#ending.has(session)) return;
     const mayHaveEntry =
       state.sessions.state(session) === 'known' ||
       this.#asking.has(session) ||
       this.#open.get(session) === 'changes';
-    if (!mayHaveEntry && dropTakes(session)) {
-      this.#open.delete(session);
-      ports.confirm(confirm);
+    if (mayHaveEntry) {
+      this.#context.apply({ kind: 'end', session });
+      confirm();
       return;
     }
-    this.#ending.add(session);
-    this.#context.propose({ kind: 'end', session }, () => {
-      this.#ending.delete(session);
-      confirm();
-    });
+    dropTakes(session);
+    this.#open.delete(session);
+    ports.confirm(confirm);
   }
 
   /** Call it when END is applied. */
@@ -234,9 +228,8 @@ export class SessionGate {
     this.#context.parked.defer(next);
   }
 
-  /** Checks all sessions while no entry is in flight. For tests. */
+  /** Checks all sessions. For tests. */
   verify(): void {
-    assert(this.#ending.size === 0, 'the end of a session must be confirmed');
     const isResuming = this.#context.parked.hasResumed;
     for (const { stage } of this.#asking.values())
       assert(
@@ -258,7 +251,7 @@ export class SessionGate {
   #ask(session: SessionId, asking: Asking): void {
     const { partition, nowMs } = this.#context;
     asking.askAtMs = nowMs + askAgainMs;
-    this.#context.ports.sendLeader(partitionOf(session), {
+    this.#context.sendLeader(partitionOf(session), {
       kind: 'open-query',
       session,
       from: partition,

@@ -12,6 +12,7 @@ import type {
 import type { HomeSession } from '../../partition/sessions/sessions.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { askAgainMs } from '../context/ports.ts';
+import { atOnce } from '../gate/gate.ts';
 
 /**
  * How far two clocks can drift apart, as a share of the elapsed time. Each can be off by 500 ppm,
@@ -91,17 +92,16 @@ export class SessionHome {
       return;
     }
     const { layout } = this.#context.ports.map.lineage;
-    this.#context.propose({ kind: 'open-session', leaseMs, name, owner, program }, (outcome) => {
-      if (outcome.kind !== 'session-opened') return;
-      const { session } = outcome;
-      this.#leases.set(session, this.#overMs(outcome.leaseMs));
-      this.#served.set(session, { left: new Set(), layout, tellAtMs: 0 });
-      this.#context.answer(from, call, {
-        kind: 'session-opened',
-        session,
-        leaseMs: outcome.leaseMs,
-      });
+    const outcome = this.#context.apply({ kind: 'open-session', leaseMs, name, owner, program });
+    if (outcome.kind !== 'session-opened') return;
+    const { session } = outcome;
+    this.#leases.set(session, this.#overMs(leaseMs));
+    this.#served.set(session, { left: new Set(), layout, tellAtMs: 0 });
+    // The lease must not run while the client waits for a slow disk.
+    this.#context.gate.after(state.revision, () => {
+      if (this.#leases.has(session)) this.#leases.set(session, this.#overMs(leaseMs));
     });
+    this.#context.answer(from, call, outcome);
   }
 
   /**
@@ -112,25 +112,25 @@ export class SessionHome {
     const home = this.#ownedBy(owner, session);
     if (home === undefined || home.state === 'ended' || !this.#leases.has(session)) {
       const why = home === undefined ? 'unknown-session' : 'ended';
-      this.#context.ports.confirm(() => this.#context.answer(from, call, { kind: 'stop', why }));
+      this.#context.answerConfirmed(from, call, { kind: 'stop', why });
       return;
     }
     const { leaseMs } = home;
     this.#leases.set(session, this.#overMs(leaseMs));
-    this.#context.ports.confirm(() =>
-      this.#context.answer(from, call, { kind: 'session-opened', session, leaseMs }),
-    );
+    // The session was durable before its client knew it. A slow disk must not cost that client its claims.
+    this.#context.answerConfirmed(from, call, { kind: 'session-opened', session, leaseMs }, atOnce);
   }
 
   /** Ends a session that its client has closed (E4). */
   close(from: RouterId, { call, session, owner }: CloseSession): void {
     const home = this.#ownedBy(owner, session);
     if (home === undefined || home.state === 'ended') {
-      this.#context.ports.confirm(() => this.#context.answer(from, call, { kind: 'done' }));
+      this.#context.answerConfirmed(from, call, { kind: 'done' });
       return;
     }
     this.#leases.delete(session);
-    this.#end(session, () => this.#context.answer(from, call, { kind: 'done' }));
+    this.#end(session);
+    this.#context.answer(from, call, { kind: 'done' });
   }
 
   /** S2: ends sessions whose lease has expired, and repeats reports that were not confirmed. */
@@ -172,7 +172,7 @@ export class SessionHome {
       // The session may have ended while the leadership was being confirmed.
       const isOpen = this.#isOpen(session);
       if (isOpen) this.#served.get(session)?.left.add(partition);
-      ports.sendLeader(partition, { kind: 'session-state', session, epoch, isOpen });
+      this.#context.sendLeader(partition, { kind: 'session-state', session, epoch, isOpen });
     });
   }
 
@@ -184,11 +184,9 @@ export class SessionHome {
     return this.#context.nowMs - this.#stalledMs + leaseMs * (1 + clockDriftShare);
   }
 
-  #end(session: SessionId, done?: () => void): void {
-    this.#context.propose({ kind: 'end', session }, () => {
-      this.#deliver(session);
-      done?.();
-    });
+  #end(session: SessionId): void {
+    this.#context.apply({ kind: 'end', session });
+    this.#deliver(session);
   }
 
   /**
@@ -215,7 +213,7 @@ export class SessionHome {
     else ending.left.add(home);
     if (ending.left.size === 0) this.#forget(session);
     for (const partition of ending.left)
-      ports.sendLeader(partition, { kind: 'deliver-end', session, home });
+      this.#context.sendLeader(partition, { kind: 'deliver-end', session, home });
   }
 
   /** S2: a partition has applied the end of a session. Y9: ignored if its layout is newer, because a new child can have the session. */
@@ -225,7 +223,7 @@ export class SessionHome {
     if (ending.left.size === 0) this.#tell(session, ending);
   }
 
-  /** Checks all sessions while no entry is in flight. For tests. */
+  /** Checks all sessions. For tests. */
   verify(): void {
     for (const { id, state } of this.#context.state.sessions.allHome())
       if (state === 'open') assert(this.#leases.has(id), 'an open session must have a lease');
@@ -234,6 +232,6 @@ export class SessionHome {
 
   #forget(session: SessionId): void {
     this.#ending.delete(session);
-    this.#context.propose({ kind: 'forget-session', session }, () => undefined);
+    this.#context.apply({ kind: 'forget-session', session });
   }
 }

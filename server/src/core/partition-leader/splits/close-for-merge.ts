@@ -14,7 +14,7 @@ import { hasUnknownSpace, isOwn } from '../context/own-definitions.ts';
 /** `isSmall` does not count definitions and the results of sessions, which get this much more, in bytes. */
 const restBytesMax = 1_024 * 1_024;
 
-/** Returns the encoded contents for the entry CLOSE, or why the partition cannot close. No entry may be in flight. */
+/** Returns the encoded contents for the entry CLOSE, or why the partition cannot close. */
 export function encodedContents(context: LeaderBasics): Uint8Array | string {
   const { state } = context;
   if (!isSmall(state)) return 'it has grown';

@@ -26,7 +26,7 @@ export class Shares {
 
   /** Asks for a round for each queue whose share is too small. */
   flush(): void {
-    const { queues, state, ports } = this.#context;
+    const { queues, state } = this.#context;
     for (const queue of queues.shared) {
       const { grant, askAtMs = 0 } = this.#contacts.get(queue) ?? {};
       const { nowMs } = this.#context;
@@ -36,7 +36,10 @@ export class Shares {
       const tag = queue.definition.tags[0] ?? null;
       const limiter = state.family.limiterOf(space, tag);
       if (limiter !== undefined)
-        ports.sendLeader(limiter, this.#usage({ space, tag, leadership: 0, round: 0 }, queue));
+        this.#context.sendLeader(
+          limiter,
+          this.#usage({ space, tag, leadership: 0, round: 0 }, queue),
+        );
     }
   }
 
@@ -49,7 +52,7 @@ export class Shares {
     if (queue !== undefined && !this.#accepts(queue, grant)) return;
     const usage = this.#usage(grant, queue);
     // L2: only the present leader can report the usage, because a newer one may use more of the limit.
-    ports.confirm(() => ports.sendLeader(grant.from, usage));
+    ports.confirm(() => this.#context.sendLeader(grant.from, usage));
   }
 
   /** Sets the share of a queue. Returns false if the grant is outdated. */

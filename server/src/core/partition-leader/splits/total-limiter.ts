@@ -154,7 +154,7 @@ export class Limiter {
         isFinal,
       };
       // L2: an outdated limiter must not grant anything to a leader that the present one has not reached.
-      ports.confirm(() => ports.sendLeader(member.partition, grant));
+      ports.confirm(() => this.#context.sendLeader(member.partition, grant));
     }
   }
 

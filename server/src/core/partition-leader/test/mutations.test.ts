@@ -236,7 +236,6 @@ test("a write after its space's drop in the log is rejected, even if the node's 
   const session = withSession(group);
   group.receive(2, { kind: 'drop-space', call: 1, space: testSpace });
   group.receive(1, write(group, operation(session, 1), newTuple('job', 1)));
-  t.is(group.pending.length, 2);
   group.settle();
   t.like(group.take('rejected')[0], { reason: 'STALE_MAP' });
   group.receive(1, take(group, operation(session, 2), template('job', any)));
@@ -443,7 +442,7 @@ test('a repeated increment in flight does not disturb later ones', (t) => {
   const session = withSession(group);
   const [tuple] = put(group, newTuple('counter', 5));
   for (const sequence of [1, 1, 2, 3]) increment(group, operation(session, sequence));
-  t.is(group.commit(), 4);
+  t.is(group.commit(), 3);
   t.deepEqual(results(group), ['committed', 'committed', 'committed', 'committed']);
   const row = group.state.tuples.rowOf(tuple as TupleId);
   t.deepEqual(decodeTuple(group.state.tuples.bytesOf(row)), ['counter', 8]);

@@ -9,7 +9,7 @@ import {
   attemptOf,
   completing,
   deletion,
-  partOf,
+  preparing,
   writing,
 } from '../../partition/test/testing-changes.ts';
 import {
@@ -54,8 +54,7 @@ test('a large or locked tuple of another space gets the answers of a tuple that 
   const group = newGroup();
   put(group, newTuple('job', new Uint8Array(10_000)));
   const { tuple, revision } = claimIn(group, testSpace);
-  const part = partOf(group.state, [completing({ tuple, revision })]);
-  applyDirectly(group, { kind: 'prepare', attempt: attemptOf(2), age: 1, part });
+  applyDirectly(group, preparing(group.state, attemptOf(2), completing({ tuple, revision })));
   Object.assign(group.state.limits, { entryWorkMax: 5_000 });
   const callsFor = (tuple: TupleId): ToLeader[] => {
     const settlement = { kind: 'release', retryMs: 0 } as const;

@@ -56,11 +56,13 @@ import { levels } from '../../../schema/levels.ts';
 import type { RequestRejection } from '../../../schema/rejections.ts';
 import { Lineage } from '../../cluster/lineage.ts';
 import { plainDefinition } from '../../partition/grid/definition.ts';
+import type { Outcome } from '../../partition/outcome.ts';
 import { PartitionState } from '../../partition/partition-state.ts';
 import type { SavedFamily } from '../../partition/splits/family.ts';
 import { numbered, type TestChange } from '../../partition/test/testing-changes.ts';
 import type { Growth } from '../context/growth.ts';
-import type { LeaderPorts, MapInfo, Settle } from '../context/ports.ts';
+import type { LeaderPorts, MapInfo } from '../context/ports.ts';
+import { Gate } from '../gate/gate.ts';
 import { Leader } from '../leader.ts';
 
 export const testSpace: SpaceId = 1 as SpaceId;
@@ -75,11 +77,15 @@ export type Said<K extends FromLeader['kind']> = FromLeader & { readonly kind: K
 /** A partition with its space, its leader and its log, and the messages that were sent. */
 export class TestingPartition {
   readonly partition: PartitionId;
-  readonly state: PartitionState;
+  /** Replaced when an election loses commands. */
+  state: PartitionState;
+  gate: Gate = new Gate(0 as LogIndex);
   epoch: Term = 0 as Term;
   leader: Leader | undefined;
-  /** Proposed entries that are not applied yet, in log order. */
-  pending: { readonly index: LogIndex; readonly entry: Entry; readonly settle?: Settle }[] = [];
+  /** The commands that are applied, but not durable yet, in log order. */
+  pending: { readonly revision: LogIndex; readonly entry: Entry }[] = [];
+  readonly #durable: Entry[] = [];
+  readonly #newState: () => PartitionState;
   readonly said: { readonly to: RouterId; readonly message: FromLeader }[] = [];
   /** PASS only makes a router faster, so it is not in `said`. */
   readonly passes: typeof this.said = [];
@@ -118,46 +124,51 @@ export class TestingPartition {
   };
   /** Spaces that the cluster has dropped. */
   readonly dropped: Set<SpaceId> = new Set();
-  /** The pipeline is full when this many proposals are in flight. */
+  /** The pipeline is full when this many commands are in flight. */
   inFlightMax: number = Number.POSITIVE_INFINITY;
   nowMs = 1_000;
-  /** Called for each applied entry. */
+  /** Called after each command. */
   onApplied: ((command: Command) => void) | undefined;
+  /** Called before each command. */
+  onApplying: (() => void) | undefined;
 
   constructor(partition: number, limits: Partial<StateLimits> = {}, family: SavedFamily = {}) {
     this.partition = partition as PartitionId;
-    this.state = new PartitionState({ partition: this.partition, limits, ...family });
+    this.#newState = () => new PartitionState({ partition: this.partition, limits, ...family });
+    this.state = this.#newState();
   }
 
-  /** The timestamp of an entry that is proposed now. All clocks in the test agree. */
+  /** The timestamp of a command that is applied now. All clocks in the test agree. */
   get timestampMs(): TimestampMs {
     return Math.max(this.state.timestampMs, this.nowMs) as TimestampMs;
   }
 
   /**
-   * Starts a new leadership. Its log contains the first `kept` entries in flight, which are applied
-   * without an answer (L1). The others are lost.
+   * Starts a new leadership. Its log contains the first `kept` commands in flight, which get no
+   * answer (L1). The others are lost.
    */
   elect(kept = 0): void {
     this.leader?.stepDown();
-    const found = this.pending.slice(0, kept);
-    this.pending = [];
-    for (const { index, entry } of found) this.#apply(index, entry);
+    this.gate.close();
+    const pending = this.pending.splice(0);
+    this.#durable.push(...pending.slice(0, kept).map(({ entry }) => entry));
+    if (kept < pending.length) {
+      this.state = this.#newState();
+      for (const entry of this.#durable) this.state.apply(this.#nextIndex, entry);
+    }
     this.epoch = (this.epoch + 1) as Term;
-    const leader = new Leader({
-      partition: this.partition,
-      epoch: this.epoch,
-      state: this.state,
-      ports: this.#ports(this.epoch),
+    this.#apply({ kind: 'lead', format: dataFormat });
+    this.#durable.push(...this.pending.splice(0).map(({ entry }) => entry));
+    const { partition, epoch, state } = this;
+    this.gate = new Gate(state.revision);
+    this.leader = new Leader({
+      partition,
+      epoch,
+      state,
+      gate: this.gate,
+      ports: this.#ports(epoch),
     });
-    this.leader = leader;
-    const lead = {
-      level: this.map.level,
-      timestampMs: this.timestampMs,
-      command: { kind: 'lead', format: dataFormat },
-    } satisfies Entry;
-    this.#apply((this.state.appliedIndex + 1) as LogIndex, lead);
-    leader.serve();
+    this.leader.serve();
   }
 
   /** Lowers the memory of the node, so that a space has this many bytes for a use, or 50% more with the reserve. */
@@ -174,19 +185,14 @@ export class TestingPartition {
   }
 
   /**
-   * Applies the first `count` entries in flight, and ends the turn. Returns how many there were.
+   * Makes the first `count` commands in flight durable, and ends the turn. Returns how many there were.
    */
   commit(count: number = this.pending.length): number {
-    let applied = 0;
-    for (; applied < count; applied += 1) {
-      const next = this.pending.shift();
-      if (next === undefined) break;
-      const { index, entry, settle } = next;
-      const outcome = this.#apply(index, entry);
-      this.leader?.applied(index, { command: entry.command, settle }, outcome);
-    }
+    const durable = this.pending.splice(0, count);
+    for (const { entry } of durable) this.#durable.push(entry);
+    this.gate.advance(Math.max(durable.at(-1)?.revision ?? 0, this.gate.durable) as LogIndex);
     this.leader?.flush();
-    return applied;
+    return durable.length;
   }
 
   /** Commits until nothing is in flight. */
@@ -231,24 +237,24 @@ export class TestingPartition {
     return this.pending.map(({ entry }) => entry.command);
   }
 
-  #apply(index: LogIndex, entry: Entry): ReturnType<PartitionState['apply']> {
-    this.state.tuples.comparisons.beginWork(this.state.limits.comparedBytesMax);
-    const outcome = this.state.apply(index, entry);
-    this.onApplied?.(entry.command);
+  get #nextIndex(): LogIndex {
+    return (this.state.appliedIndex + 1) as LogIndex;
+  }
+
+  #apply(command: Command): Outcome {
+    const entry = { level: this.map.level, timestampMs: this.timestampMs, command };
+    this.onApplying?.();
+    const outcome = this.state.apply(this.#nextIndex, entry);
+    this.pending.push({ revision: this.state.revision, entry });
+    this.onApplied?.(command);
     return outcome;
   }
 
   #ports(epoch: Term): LeaderPorts {
     return {
-      propose: (command, settle) => {
-        assert(epoch === this.epoch, 'only the current leader proposes');
-        const index = (this.state.appliedIndex + this.pending.length + 1) as LogIndex;
-        this.pending.push({
-          index,
-          entry: { level: this.map.level, timestampMs: this.timestampMs, command },
-          settle,
-        });
-        return index;
+      apply: (command) => {
+        assert(epoch === this.epoch, 'only the current leader applies commands');
+        return this.#apply(command);
       },
       merge: () => assert(false, 'no child merges here'),
       send: (to, message) =>
@@ -316,11 +322,7 @@ export function deliverBetween(...groups: readonly TestingPartition[]): void {
 
 /** Adds an entry to the log that no call has requested. */
 export function applyDirectly(group: TestingPartition, command: Command): void {
-  const index = (group.state.appliedIndex + group.pending.length + 1) as LogIndex;
-  group.pending.push({
-    index,
-    entry: { level: group.map.level, timestampMs: group.timestampMs, command },
-  });
+  group.leader?.logCommand(command);
   group.settle();
 }
 

@@ -13,7 +13,6 @@ import { rejected } from '../../../schema/rejections.ts';
 import { noRow, type Row } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { mayOverlap } from '../search/conditions.ts';
-import type { Amount } from '../wait-queue/pending-amounts.ts';
 import { aheadOf, type Reservation } from '../wait-queue/reservations.ts';
 import { demandOfIncrement } from '../wait-queue/waiter-lane.ts';
 import {
@@ -91,15 +90,6 @@ function incrementOf(tuple: TupleId, { field, delta }: IncrementAction): Earlier
 
 function deltaOf({ delta }: IncrementAction): number {
   return amountOf(decodeValue(delta));
-}
-
-/** What these changes add to stored records, except to one whose amount is already reserved. */
-export function amountsOf(changes: readonly PartChange[], reserved?: TupleId): Amount[] {
-  const amounts: Amount[] = [];
-  for (const { action, target } of changes)
-    if (action.kind === 'increment' && target !== undefined && target !== reserved)
-      amounts.push({ tuple: target, field: action.field, delta: deltaOf(action) });
-  return amounts;
 }
 
 /** A planned increment of a stored record. */

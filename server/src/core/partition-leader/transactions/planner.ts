@@ -1,4 +1,4 @@
-/** Chooses the tuples for the changes of a transaction, and plans them on the applied state. */
+/** Chooses the tuples for the changes of a transaction, and plans them on the latest state. */
 
 import { fieldPaths, keyOf, manyMax, type Template } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
@@ -28,7 +28,13 @@ const slowSearchesMax = 4;
 
 export type Planned =
   /** In `changes`, each increment, update and take names its tuple. */
-  | { readonly kind: 'planned'; readonly plan: Plan; readonly changes: readonly PartChange[] }
+  | {
+      readonly kind: 'planned';
+      readonly plan: Plan;
+      readonly changes: readonly PartChange[];
+      /** An upper bound for the work of the changes (semantics 10.15). */
+      readonly work: number;
+    }
   | Obstacle;
 
 /** A change whose template chooses its tuple, and is its condition. */
@@ -39,8 +45,8 @@ interface Candidates {
   readonly tuples: readonly TupleId[];
   /** Whether there may be more. */
   readonly isCut: boolean;
-  /** The applied index at the end of the search. */
-  readonly index: number;
+  /** The revision of the state at the end of the search. */
+  readonly revision: number;
 }
 
 /** What to plan. `isForRead`: see Plan. */
@@ -53,8 +59,6 @@ export interface Planning {
   /** Which of several matches an increment should change, if it has the choice. */
   readonly prefers?: ((row: Row, action: IncrementAction) => boolean) | undefined;
   readonly caller?: SearchCaller | undefined;
-  /** See Plan. */
-  readonly follows?: Intent | undefined;
   /** A plan of earlier changes, to add these to. After a search of several turns, the result is a new plan of them all. */
   readonly before?: { readonly plan: Plan; readonly changes: readonly PartChange[] };
   /** The `additionsOf` the whole transaction, if these changes are only some of it. */
@@ -64,7 +68,7 @@ export interface Planning {
 }
 
 /**
- * Calls `done` with a plan that is valid only in the turn of that call. The call is synchronous unless a
+ * Calls `done` with a plan that is valid only until the next command. The call is synchronous unless a
  * search needs several turns. `stale` means that the read of a take is no longer valid, or that other entries keep
  * invalidating the searches.
  */
@@ -109,7 +113,7 @@ class Planner {
 
   #plan(): Planned | 'searches' {
     const { state, limits, openReads } = this.#context;
-    const { space, isForRead, reads = [], before, follows, changes: added } = this.#planning;
+    const { space, isForRead, reads = [], before, changes: added } = this.#planning;
     const isContinued = before !== undefined && !this.#isRepeated;
     const requested = this.#withTakes(
       before === undefined || isContinued ? added : [...before.changes, ...added],
@@ -117,7 +121,7 @@ class Planner {
     if (requested === undefined) return { kind: 'stale' };
     let work = partWork(state, { space, changes: requested });
     const readSets = () => flatMap(reads, (id) => openReads.get(space, id)?.set ?? []);
-    const plan = isContinued ? before.plan : new Plan(state, space, isForRead, readSets, follows);
+    const plan = isContinued ? before.plan : new Plan(state, space, isForRead, readSets);
     const changes: PartChange[] = [];
     this.#context.comparisons.add(requested.length * lookupBytes);
     this.#comparedEnd = this.#context.comparisons.bytes + limits.entryWorkMax;
@@ -151,7 +155,7 @@ class Planner {
       if (obstacle !== undefined && !isForRead) return obstacle;
       if (change !== undefined) changes.push(change);
     }
-    return { kind: 'planned', plan, changes };
+    return { kind: 'planned', plan, changes, work };
   }
 
   #checkGuard(action: Guarded): StoredRejection | undefined {
@@ -225,7 +229,7 @@ class Planner {
     action: Guarded,
   ): PartChange | undefined | 'searches' {
     const { template } = action;
-    const { tuples, appliedIndex } = this.#context.state;
+    const { tuples, revision } = this.#context.state;
     const wanted = action.kind === 'update' ? 2 : 1;
     const candidates = this.#candidates.get(template) ?? this.#search(plan, template, wanted);
     if (candidates === undefined) return 'searches';
@@ -246,7 +250,7 @@ class Planner {
     // "No match" must be true now, and not only when an earlier search ended.
     const claimed = rows.find(isMatch);
     const hasMore = candidates.isCut && (rows.length < manyMax || claimed === undefined);
-    if (candidates.index !== appliedIndex || hasMore)
+    if (candidates.revision !== revision || hasMore)
       return this.#search(plan, template, manyMax)
         ? this.#withTarget(plan, change, action)
         : 'searches';
@@ -285,7 +289,7 @@ class Planner {
         .rows()
         .slice(0, max)
         .map((row) => state.tuples.idOf(row));
-      const candidates = { tuples, isCut: tuples.length === max, index: state.appliedIndex };
+      const candidates = { tuples, isCut: tuples.length === max, revision: state.revision };
       this.#candidates.set(template, candidates);
       return candidates;
     };

@@ -8,6 +8,7 @@ import {
   type CallId,
   callKey,
   idIn,
+  type LogIndex,
   type RouterId,
   type SpaceId,
   type TupleId,
@@ -194,7 +195,7 @@ export class TransactionReads {
   }
 
   /**
-   * T11: after a conflict, a read waits for older reservations, and then for the in-flight entries and intents that could
+   * T11: after a conflict, a read waits for older reservations, and then for the intents that could
    * change its answer. Before a conflict, it waits only for intents.
    */
   #awaitTurn(call: PendingRead): void {
@@ -215,7 +216,7 @@ export class TransactionReads {
     else {
       const endMs = nowMs + Math.max(reservationMsMax, reservationMsOf(call.transaction));
       call.reservation = reservations.add({ space, age, scope: wanted, endMs, owner });
-      this.#context.afterEntriesInFlight(read);
+      read();
     }
   }
 
@@ -301,7 +302,10 @@ export class TransactionReads {
     }
     const tuples = this.#described(seen);
     if (tuples.length < seen.length) this.#fail(call, answerTooLarge);
-    else this.#answer(call, view, set, { kind: 'found', tuples, missing });
+    else {
+      const revision = this.#context.recent.ofKeys(call.space, found);
+      this.#answer(call, view, set, { kind: 'found', tuples, missing }, revision);
+    }
   }
 
   // Templates
@@ -563,9 +567,10 @@ export class TransactionReads {
     // A hand-over does that itself.
     if (call.transaction.handsOver) return false;
     const tuples = endingJobs(this.#context, query, found);
-    if (tuples !== undefined)
-      this.#context.propose({ kind: 'bury', tuples }, () => this.#plan(call));
-    return tuples !== undefined;
+    if (tuples === undefined) return false;
+    this.#context.apply({ kind: 'bury', tuples });
+    this.#context.afterSync(() => this.#plan(call));
+    return true;
   }
 
   #shortageOfTake(query: Query, view: View, found: readonly Seen[]): Shortage {
@@ -786,9 +791,16 @@ export class TransactionReads {
   /**
    * Registers the read and answers it. The leadership need not be confirmed (L2), because the commit does that. If it has
    * seen increments or updates, the read also depends on the matches of their templates.
+   * `keysRevision` is that of a get for the gate.
    */
-  #answer(call: PendingRead, { run, guards }: View, found: ReadSet, answer: Found | Counted): void {
-    const { openReads } = this.#context;
+  #answer(
+    call: PendingRead,
+    { run, guards, drafts }: View,
+    found: ReadSet,
+    answer: Found | Counted,
+    keysRevision?: LogIndex,
+  ): void {
+    const { openReads, recent, state } = this.#context;
     const { space, from, message, reservation } = call;
     const { conflicts, takes, readOnlyUser } = call.transaction;
     if (isDropped(this.#context, space)) {
@@ -809,7 +821,11 @@ export class TransactionReads {
       // The takes that have waited for the first reservation must also wait for this one.
       if (reservation !== undefined) next.serial = reservation.serial;
     }
-    this.#context.answer(from, message.call, { ...answer, read: openReads.idOf(read) });
+    // A take depends on the limits of other tags, and the transaction's own changes on other tuples.
+    const isPlain = !takes && guards.length + drafts.length === 0;
+    const template = message.kind === 'get' ? undefined : templateOf(message);
+    const revision = isPlain ? (keysRevision ?? recent.ofMatches(space, template)) : state.revision;
+    this.#context.answer(from, message.call, { ...answer, read: openReads.idOf(read) }, revision);
   }
 
   /**
@@ -835,12 +851,8 @@ export class TransactionReads {
   }
 
   #fail(call: PendingRead, rejection: RequestRejection): void {
-    const { ports } = this.#context;
-    const { from, message } = call;
     if (!this.#end(call)) return;
-    ports.confirm(() =>
-      this.#context.answer(from, message.call, { kind: 'rejected', ...rejection }),
-    );
+    this.#context.answerConfirmed(call.from, call.message.call, { kind: 'rejected', ...rejection });
   }
 }
 

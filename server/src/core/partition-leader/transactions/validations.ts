@@ -8,6 +8,7 @@ import { lockedTooLong } from '../context/admission.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import type { OpenRead } from '../context/open-transaction-reads.ts';
 import { awaitIntents } from '../context/park-call.ts';
+import { atOnce } from '../gate/gate.ts';
 import { type CallWaiters, retryOf, runAgain } from '../waiting-transactions/call-waiters.ts';
 import type { WaitingTransactions } from '../waiting-transactions/waiting-transactions.ts';
 
@@ -36,7 +37,7 @@ export class Validations {
   #endWait(from: RouterId, { call }: Validate, isUnchanged: boolean): void {
     this.#calls.cancel(from, call);
     if (!isUnchanged) this.#context.answer(from, call, runAgain);
-    else this.#context.ports.confirm(() => this.#context.answer(from, call, { kind: 'done' }));
+    else this.#context.answerConfirmed(from, call, { kind: 'done' });
   }
 
   /** A validation ends its reads, so a user that guessed checks could abort every transaction of the space. */
@@ -57,7 +58,7 @@ export class Validations {
    * most one intent, or two writers could take turns forever. Its next run has reservations, which block them.
    */
   #validate(from: RouterId, message: Validate, hasWounded = false): void {
-    const { state, openReads, conflicts, ports } = this.#context;
+    const { state, openReads, conflicts } = this.#context;
     const { call, space, age } = message;
     const reads = openReads.allOf(space, message.reads);
     const intent =
@@ -74,7 +75,8 @@ export class Validations {
     openReads.closeAll(space, message.reads);
     if (reads !== undefined && intent === undefined) {
       this.#waiters.committed(space, message.place, []);
-      ports.confirm(() => this.#context.answer(from, call, { kind: 'done' }));
+      // The reads have passed the gate, and nothing has changed them since.
+      this.#context.answerConfirmed(from, call, { kind: 'done' }, atOnce);
     } else if (message.isProcedure) this.#context.answer(from, call, runAgain);
     else
       this.#context.answer(from, call, {

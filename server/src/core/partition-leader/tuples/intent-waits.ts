@@ -54,11 +54,8 @@ export class IntentWaits {
     this.#end(key, 'cancelled');
     const serial = this.#context.nextSerial();
     this.#open.set(key, { serial, read, done });
-    if (age === undefined) this.#park(key, serial);
-    else {
-      this.#reserve(key, read, age);
-      this.#context.afterEntriesInFlight(() => this.#park(key, serial));
-    }
+    if (age !== undefined) this.#reserve(key, read, age);
+    this.#park(key, serial);
   }
 
   #reserve(key: string, { space, template }: IntentWait, age: number): void {

@@ -3,6 +3,7 @@ import { present } from '../../../base/assert.ts';
 import {
   type CallId,
   callKey,
+  type LogIndex,
   type RouterId,
   type SpaceId,
   type TupleId,
@@ -98,7 +99,7 @@ export class Reads implements RowObserver {
   readonly #offsets = new FieldOffsets();
   /** Size of all tuples that reads have got, in bytes. Each answer is copied and encoded. */
   #answeredBytes = 0;
-  /** The large tuples that reads have got since entry `#copiedAt`. So a burst of reads makes one copy. */
+  /** The large tuples that reads have got since revision `#copiedAt`. So a burst of reads makes one copy. */
   readonly #copies = new Map<Row, StoredTuple>();
   #copiedAt = 0;
 
@@ -164,6 +165,7 @@ export class Reads implements RowObserver {
       call,
       query.space,
       tuples ? { kind: 'found', tuples } : { kind: 'nothing' },
+      this.#context.recent.ofMatches(query.space, query.template),
     );
   }
 
@@ -233,6 +235,7 @@ export class Reads implements RowObserver {
         call,
         space,
         isTooLarge ? answerTooLarge : { kind: 'found', tuples, missing },
+        this.#context.recent.ofKeys(space, found),
       );
     }
   }
@@ -243,7 +246,8 @@ export class Reads implements RowObserver {
     const { call, space, template, states, failed, summed, order, explains = false } = message;
     const known = knownCount(this.#context.state, message);
     if (known !== undefined) {
-      this.#confirmed(from, call, space, { kind: 'counted', count: known });
+      const revision = this.#context.recent.ofMatches(space, template);
+      this.#confirmed(from, call, space, { kind: 'counted', count: known }, revision);
       return;
     }
     const caller = { router: from, call };
@@ -260,12 +264,13 @@ export class Reads implements RowObserver {
       if (this.#awaitsIntentsOfCount(from, message, wait)) return;
       const { count, plan } = search;
       const sum = summed && search.sum();
-      this.#confirmed(from, call, space, {
+      const answer = {
         kind: 'counted',
         count,
         ...(explains && { plan }),
         ...(sum && { sum }),
-      });
+      } as const;
+      this.#confirmed(from, call, space, answer, this.#context.recent.ofMatches(space, template));
     };
     this.#search(caller, query, say, () => {
       const rejection = rejectionOfMemory(this.#context, space, 'requests');
@@ -393,7 +398,7 @@ export class Reads implements RowObserver {
   #decide(waiting: WaitingRead, found: Found): void {
     const { router, call, query, woken } = waiting;
     waiting.woken = undefined;
-    // The tuple may already be gone, because one entry can write it and hand it over (E2). It was
+    // The tuple may already be gone, because a waiting take has got it. It was
     // visible in between, so the read gets it.
     const seen = woken ?? waiting.fallback;
     const isGone = found.tuples.length === 0 && seen !== undefined && acceptsGoneMatch(query);
@@ -416,7 +421,8 @@ export class Reads implements RowObserver {
     for (const tuple of tuples) this.#answeredBytes += contentBytes(tuple);
     const isCut = isTooLarge ? { isCut: true } : undefined;
     const answer: Answer = isEnough ? { kind: 'found', tuples, ...isCut } : { kind: 'nothing' };
-    this.#confirmed(router, call, query.space, answer);
+    const revision = this.#context.recent.ofMatches(query.space, query.template);
+    this.#confirmed(router, call, query.space, answer, revision);
   }
 
   /** T4: a read answers at an instant when no intent can change its matches. Returns whether it waits. */
@@ -501,8 +507,8 @@ export class Reads implements RowObserver {
     countAnswerRow(this.#context.comparisons);
     // A copy from a file can be the placeholder for a damaged one.
     if (rows.size(row) < sharedBytesMin || rows.stubBytes(row) > 0) return described(state, row);
-    if (this.#copiedAt !== state.appliedIndex) this.forgetCopies();
-    this.#copiedAt = state.appliedIndex;
+    if (this.#copiedAt !== state.revision) this.forgetCopies();
+    this.#copiedAt = state.revision;
     const copy = this.#copies.get(row) ?? described(state, row);
     this.#copies.set(row, copy);
     return copy;
@@ -514,10 +520,10 @@ export class Reads implements RowObserver {
   }
 
   /** Rejects the call if its space was dropped while it waited or searched, because it would miss the removed tuples. */
-  #confirmed(to: RouterId, call: CallId, space: SpaceId, found: Answer): void {
+  #confirmed(to: RouterId, call: CallId, space: SpaceId, found: Answer, revision?: LogIndex): void {
     const answer = isDropped(this.#context, space) ? spaceDropped : found;
     this.#intentWaits.cancel(to, call);
-    this.#context.ports.confirm(() => this.#context.answer(to, call, answer));
+    this.#context.answerConfirmed(to, call, answer, revision);
   }
 }
 

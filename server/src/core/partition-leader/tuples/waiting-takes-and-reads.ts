@@ -14,20 +14,16 @@ import { type Lane, type Service, type Waiter, wholeTuples } from '../wait-queue
 
 /**
  * `waiting`: in the wait queue. `paused`: gets no tuples until it registers again, its search ends, or it can try
- * again after a failed hand-over. `offered`: tuples are reserved for it. `logged`: a hand-over to it is in
- * flight. `confirming`: it gets nothing, and learns this when the leadership is confirmed. `gone`: removed.
+ * again after a failed hand-over. `offered`: tuples are reserved for it. `confirming`: it gets nothing, and learns this
+ * when the leadership is confirmed. `gone`: removed.
  */
-export type WaiterState = 'waiting' | 'paused' | 'offered' | 'logged' | 'confirming' | 'gone';
+export type WaiterState = 'waiting' | 'paused' | 'offered' | 'confirming' | 'gone';
 
-/**
- * The states that can follow each state. Only the outcome of its entry ends `logged`, because the take may
- * have a tuple. A take that is told "nothing" can get none any more.
- */
+/** The states that can follow each state. A take that is told "nothing" can get no tuple any more. */
 export const nextStates: Readonly<Record<WaiterState, readonly WaiterState[]>> = {
-  waiting: ['waiting', 'paused', 'offered', 'logged', 'confirming', 'gone'],
-  paused: ['waiting', 'paused', 'offered', 'logged', 'confirming', 'gone'],
-  offered: ['paused', 'logged', 'gone'],
-  logged: ['paused', 'gone'],
+  waiting: ['waiting', 'paused', 'offered', 'confirming', 'gone'],
+  paused: ['waiting', 'paused', 'offered', 'confirming', 'gone'],
+  offered: ['paused', 'gone'],
   confirming: ['gone'],
   gone: [],
 };
@@ -69,7 +65,7 @@ export class WaitingCall implements Waiting {
   /** The memory that it holds while the leader keeps it. */
   get charge(): Charge {
     const { space, template } = this.query;
-    // Once its wait is over, a call stays only for a search, a lock or its entry.
+    // Once its wait is over, a call stays only for a search or a lock.
     const use = this.isWaitEnded ? 'requests' : 'waits';
     return { space, use, bytes: waitingCallBytes + placesBytes(template), templates: [template] };
   }
@@ -99,7 +95,7 @@ export class WaitingTake extends WaitingCall implements Waiter {
   hasPassed = false;
   /** W2: whether the router was told that nothing matches here after the end of the wait (EMPTY). */
   isTold = false;
-  /** Whether the take must end without a tuple, unless one is already on its way. */
+  /** Whether the take must end without a tuple. */
   isCancelled = false;
   /** Number of its latest offer, even if that has expired. 0 if there was none. */
   offer = 0;
@@ -107,7 +103,7 @@ export class WaitingTake extends WaitingCall implements Waiter {
   reservation: Reservation | undefined = undefined;
   /** When it has got that offer. */
   offeredMs = 0;
-  /** The tuples of its offer or of its entry in flight. */
+  /** The tuples of its offer. */
   tuples: readonly TupleId[] = noTuples;
 
   get space(): SpaceId {

@@ -1,21 +1,16 @@
-/** Decides and logs writes, and gives their tuples to waiting takes in the same entry (protocol E2). */
+/** Decides and applies writes (protocol E2). */
 import type { WriteChange } from '../../../schema/gen/coordination.ts';
-import type { HandOver, NewTuple } from '../../../schema/gen/log.ts';
 import { footprintOfWrites } from '../../partition/transactions/commit.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { aheadOf } from '../wait-queue/reservations.ts';
 import { ageOfNow, type ChangeProposer, type SentChange } from './change-proposer.ts';
-import type { Takes } from './takes.ts';
-import type { WaitingTake } from './waiting-takes-and-reads.ts';
 
 export class Writes {
   readonly #context: LeaderContext;
-  readonly #takes: Takes;
   readonly #changes: ChangeProposer;
 
-  constructor(context: LeaderContext, takes: Takes, changes: ChangeProposer) {
+  constructor(context: LeaderContext, changes: ChangeProposer) {
     this.#context = context;
-    this.#takes = takes;
     this.#changes = changes;
   }
 
@@ -42,30 +37,11 @@ export class Writes {
     this.#changes.log(sent, { kind: 'unchanged', operation, rejection: undefined, space });
   }
 
-  /** E2: the entry also hands over the tuples that waiting takes get. */
   #log(sent: SentChange, change: WriteChange): void {
     const { space, tuples, sharedCount } = change;
     const { operation } = sent.message;
-    const waiters: WaitingTake[] = [];
-    const handOvers: HandOver[] = [];
-    const left: NewTuple[] = [];
-    for (const [at, tuple] of tuples.entries()) {
-      const waiter = this.#takes.reserveForWrite(space, tuple, tuples.length === 1);
-      if (waiter === undefined) {
-        left.push(tuple);
-        this.#takes.countWrite(tuple.slot, 1);
-      } else {
-        waiters.push(waiter);
-        handOvers.push({ tuple: at, to: waiter.operation, claim: waiter.query.claim });
-      }
-    }
-    this.#context.propose({ kind: 'write', operation, space, tuples, handOvers }, (outcome) => {
-      for (const { slot } of left) this.#takes.countWrite(slot, -1);
-      const results = outcome.kind === 'result' ? outcome.handOvers : undefined;
-      for (const [at, waiter] of waiters.entries())
-        this.#takes.settleHandOver(waiter, results?.[at]);
-      if (outcome.kind === 'miss' && sharedCount !== undefined) this.#decline(sent, change);
-      else this.#changes.settle(sent, outcome);
-    });
+    const outcome = this.#context.apply({ kind: 'write', operation, space, tuples });
+    if (outcome.kind === 'miss' && sharedCount !== undefined) this.#decline(sent, change);
+    else this.#changes.settle(sent, outcome);
   }
 }

@@ -1,5 +1,5 @@
 import { NumberMap } from '@tuplet/proto';
-import { assert, present } from '../../../base/assert.ts';
+import { assert } from '../../../base/assert.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 import type { Queues } from '../search/job-queues/queues.ts';
@@ -12,12 +12,10 @@ interface LockObservers {
   readonly queues: Pick<Queues, 'lockChanged' | 'opened'>;
 }
 
-/** Locks tuples for reservations, hand-overs in flight and changes in flight, and reports when they are free again. */
+/** Locks tuples for reservations, and reports when they are free again. */
 export class Locks {
-  /** The reservation that has each tuple, or the take whose hand-over is in flight. */
+  /** The reservation that has each tuple. */
   readonly #takers = new NumberMap<object>();
-  /** The number of changes in flight for each tuple. */
-  readonly #changes = new NumberMap<number>();
   /** The tuples that waiters have passed over because of an intent or a reservation. */
   readonly #skipped = new SetMap<object, TupleId>();
   readonly #observers: LockObservers;
@@ -26,11 +24,7 @@ export class Locks {
     this.#observers = observers;
   }
 
-  isLocked(tuple: TupleId): boolean {
-    return this.#takers.has(tuple) || this.#changes.has(tuple);
-  }
-
-  /** Whether the tuple is reserved for a take, or its hand-over is in flight. */
+  /** Whether the tuple is reserved for a take. */
   isTaken(tuple: TupleId): boolean {
     return this.#takers.has(tuple);
   }
@@ -44,10 +38,10 @@ export class Locks {
     return this.#takers.keys() as TupleId[];
   }
 
-  /** W1: locks tuples for a reservation or a hand-over. */
+  /** W1: locks tuples for a reservation. */
   take(taker: object, tuples: readonly TupleId[]): void {
     for (const tuple of tuples) {
-      assert(!this.isLocked(tuple), 'a locked tuple must not be reserved or handed over');
+      assert(!this.isTaken(tuple), 'a locked tuple must not be reserved');
       this.#takers.set(tuple, taker);
       this.#observers.queues.lockChanged(tuple);
     }
@@ -74,37 +68,8 @@ export class Locks {
     }
     for (const queue of queues.opened) if (!opened.has(queue)) queues.opened.delete(queue);
     const result = search();
-    this.take(
-      taker,
-      own.filter((tuple) => !this.#changes.has(tuple)),
-    );
+    this.take(taker, own);
     return result;
-  }
-
-  /** Whether a change of the tuple is in flight. */
-  isChanging(tuple: TupleId): boolean {
-    return this.#changes.has(tuple);
-  }
-
-  /** Call it when a change of the tuple was proposed. */
-  enterChange(tuple: TupleId): void {
-    this.#changes.set(tuple, (this.#changes.get(tuple) ?? 0) + 1);
-  }
-
-  /** Call it when that change was applied. */
-  leaveChange(tuple: TupleId): void {
-    const count = present(this.#changes.get(tuple), 'only a logged change can end');
-    if (count > 1) this.#changes.set(tuple, count - 1);
-    else {
-      this.#changes.delete(tuple);
-      this.release(tuple);
-    }
-  }
-
-  /** Call it when an entry has changed or removed the tuple. */
-  changed(tuple: TupleId): void {
-    // If changes are in flight, the tuple stays locked until the last one is applied.
-    if (!this.#changes.has(tuple)) this.#observers.parked.unpark(tuple);
   }
 
   /** Call it when calls may get the tuple now that could not before. */
@@ -129,12 +94,8 @@ export class Locks {
     for (const tuple of this.#skipped.take(blocker)) this.release(tuple);
   }
 
-  /** Checks what is locked while no entry is in flight. For tests. */
-  verify(isReservation: (taker: object) => boolean): void {
-    assert(this.#changes.size === 0, 'a change must unlock its tuple when it is applied');
-    assert(
-      this.#takers.values().every(isReservation),
-      'without an entry in flight, only reservations can lock tuples',
-    );
+  /** For tests. */
+  verify(isOpen: (reservation: object) => boolean): void {
+    assert(this.#takers.values().every(isOpen), 'a lock must end with its reservation');
   }
 }

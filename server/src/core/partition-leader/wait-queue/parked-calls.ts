@@ -3,7 +3,7 @@ import { Fifo } from '@tuplet/proto';
 import type { TupleId } from '../../../base/ids.ts';
 import { SetMap } from '../../../base/set-map.ts';
 
-/** What a call waits for: a tuple, an intent, a reservation, an entry, or an event with a name. */
+/** What a call waits for: a tuple, an intent, a reservation, or an event with a name. */
 export type Blocker = TupleId | object | string;
 
 export interface Parking {

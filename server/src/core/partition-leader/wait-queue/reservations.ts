@@ -46,8 +46,6 @@ export interface Reservation {
   readonly taken: readonly TupleId[] | undefined;
   /** When it lapses, in monotonic ms. */
   endMs: number;
-  /** Number of entries in flight that rely on it. */
-  pins: number;
   /** See `Contender`. */
   readonly owner: number | undefined;
   readonly waiter: WokenWaiter | undefined;
@@ -133,7 +131,6 @@ export class Reservations {
       scope,
       taken,
       endMs,
-      pins: 0,
       owner,
       waiter,
       stopsOnlyIntents,
@@ -151,13 +148,13 @@ export class Reservations {
   /** Locks its tuples, except those that another call has. */
   lock(reservation: Reservation): void {
     const { locks } = this.#context;
-    const free = reservation.taken?.filter((tuple) => !locks.isLocked(tuple));
+    const free = reservation.taken?.filter((tuple) => !locks.isTaken(tuple));
     if (free !== undefined && this.#all.has(reservation)) locks.take(reservation, free);
   }
 
-  /** Returns false if it has ended before, or is pinned. */
+  /** Returns false if it has ended before. */
   end(reservation: Reservation, hasLapsed = false): boolean {
-    if (reservation.pins > 0 || !this.#all.delete(reservation)) return false;
+    if (!this.#all.delete(reservation)) return false;
     const { locks } = this.#context;
     const { space, scope, taken, waiter } = reservation;
     for (const tuple of scope.tuples) this.#indexOf(reservation).delete(tuple, reservation);

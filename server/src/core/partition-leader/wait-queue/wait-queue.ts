@@ -17,7 +17,7 @@ import { WaitingIndex } from '../search/waiting-index.ts';
 import type { FairShare } from './fair-shares.ts';
 import type { Locks } from './locks.ts';
 import { meets } from './number-bounds.ts';
-import type { PendingAmounts } from './pending-amounts.ts';
+import type { ReservedAmounts } from './reserved-amounts.ts';
 import { type Demand, Lane, type Waiter, wholeTuples } from './waiter-lane.ts';
 
 /** Finding the waiter for one job costs about as much as the searches of this many lanes. */
@@ -36,7 +36,7 @@ interface QueueContext {
   readonly comparisons: ComparisonMeter;
   readonly queues: Queues;
   readonly locks: Locks;
-  readonly amounts: PendingAmounts;
+  readonly amounts: ReservedAmounts;
   /** Tuples that are new, changed or released. */
   readonly freed: TupleId[];
   readonly nowMs: number;
@@ -204,10 +204,11 @@ export class WaitQueue {
    */
   offerFound(waiter: Waiter, row: Row): void {
     const { state, comparisons } = this.#context;
-    this.#index.withoutSkips(() => this.offer(state.tuples.idOf(row)));
+    const tuple = state.tuples.idOf(row);
+    this.#index.withoutSkips(() => this.offer(tuple));
     if (!comparisons.isSpent || waiter.lane?.head !== waiter) return;
-    if (this.#cutShort.has(waiter) && waiter.service.judge(waiter, row) === 'fits')
-      waiter.service.serve(waiter, row);
+    const isLast = this.#cutShort.has(waiter) && state.tuples.rowOf(tuple) === row;
+    if (isLast && waiter.service.judge(waiter, row) === 'fits') waiter.service.serve(waiter, row);
     else this.recheck(waiter.lane);
     this.#cutShort.add(waiter);
   }
@@ -267,7 +268,7 @@ export class WaitQueue {
     const row = state.tuples.rowOf(tuple);
     // The tuple may have changed, so this offer must find its blockers again.
     this.#blockers.delete(tuple);
-    const bytes = locks.isTaken(tuple) ? undefined : this.#bytesOf(row);
+    let bytes = locks.isTaken(tuple) ? undefined : this.#bytesOf(row);
     if (bytes === undefined) return;
     const isStrict = this.isStrict(row);
     let passed: Set<Lane> | undefined;
@@ -277,21 +278,31 @@ export class WaitQueue {
       const verdict = lane.head.service.judge(lane.head, row);
       return verdict !== 'none' && (isStrict || verdict !== 'lacks');
     };
-    while (this.#count > 0 && !locks.isTaken(tuple)) {
+    while (bytes !== undefined && this.#count > 0 && !locks.isTaken(tuple)) {
       const lane = this.#first(row, bytes, isNext, isStrict ? anyDemand : 0n, blocked);
       if (lane === undefined || (before !== undefined && !precedes(lane, before.lane))) return;
       const { head } = lane;
       const removals = this.#removals;
       const verdict = head.service.judge(head, row);
       if (verdict === 'busy') return;
-      if (verdict === 'fits') head.service.serve(head, row);
-      if (this.#removals > removals) continue;
+      if (verdict === 'fits') bytes = this.#serveHead(head, row, bytes);
+      if (this.#removals > removals || bytes === undefined) continue;
       passed ??= new Set();
       passed.add(lane);
       if (!isStrict) continue;
       blocked |= head.demand;
       this.#block(lane, tuple);
     }
+  }
+
+  /** Returns the contents of the tuple afterwards. Undefined if a hand-over has used it up. */
+  #serveHead(head: Waiter, row: Row, bytes: Uint8Array): Uint8Array | undefined {
+    const { state } = this.#context;
+    const [tuple, { revision }] = [state.tuples.idOf(row), state];
+    head.service.serve(head, row);
+    if (state.revision === revision) return bytes;
+    const isReady = state.tuples.rowOf(tuple) === row && state.tuples.rows.isReady(row);
+    return isReady ? this.#bytesOf(row) : undefined;
   }
 
   /** Lets lanes search, until they have compared about `bytesMax`. Spaces take turns. */
@@ -311,7 +322,7 @@ export class WaitQueue {
       }
   }
 
-  /** The first waiter that matches a tuple which is about to be written, unless it must search. */
+  /** The first waiter that matches a tuple which an intent will write, unless it must search. */
   firstFor(space: SpaceId, bytes: Uint8Array): Waiter | undefined {
     const lacks = ({ demand, threshold }: Lane): boolean =>
       demand === wholeTuples && threshold !== undefined && !meets(threshold, bytes, offsets);
@@ -401,7 +412,7 @@ export class WaitQueue {
     if (!queue.hasNext) return;
     // Of ordered keys, only the heads can run. If they are few, it is cheaper to look up their waiters.
     const heads = queue.definition.isOrdered && queue.all.heads(lanes.size / lanesPerHead);
-    if (heads) for (const row of heads) this.offer(tuples.idOf(row));
+    if (heads) for (const tuple of heads.map((row) => tuples.idOf(row))) this.offer(tuple);
     else this.#searchInOrder(queue, [...lanes].sort(compareRanked));
   }
 

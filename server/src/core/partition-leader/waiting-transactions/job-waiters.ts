@@ -182,7 +182,7 @@ export class JobWaiters implements Waker {
     for (const [to, all] of Map.groupBy(targets, ([partition]) => partition))
       for (let at = 0; at < all.length; at += manyMax) {
         const jobs = all.slice(at, at + manyMax).map(([, job]) => job);
-        ports.sendLeader(to, { kind: 'wake', from, jobs });
+        this.#context.sendLeader(to, { kind: 'wake', from, jobs });
       }
   }
 }

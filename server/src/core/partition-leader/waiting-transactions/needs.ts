@@ -15,7 +15,7 @@ import type { PartitionState } from '../../partition/partition-state.ts';
 import { rowBytes } from '../search/comparison-costs.ts';
 import { tagKeys } from '../search/conditions.ts';
 import { boundedSide } from '../wait-queue/number-bounds.ts';
-import { plus } from '../wait-queue/pending-amounts.ts';
+import { plus } from '../wait-queue/reserved-amounts.ts';
 
 const offsets = new FieldOffsets();
 

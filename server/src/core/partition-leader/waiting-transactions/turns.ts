@@ -7,8 +7,8 @@ import type { LeaderContext } from '../context/leader-context.ts';
 import { lookupBytes } from '../search/comparison-costs.ts';
 import { compareRanked } from '../search/ranked-list.ts';
 import { judgeForTake } from '../tuples/free-match-finder.ts';
-import type { Amount } from '../wait-queue/pending-amounts.ts';
 import { noScope, type Reservation } from '../wait-queue/reservations.ts';
+import type { Amount } from '../wait-queue/reserved-amounts.ts';
 import type { Fit, Service } from '../wait-queue/waiter-lane.ts';
 import { amountOf } from './needs.ts';
 import { ReaderWindows } from './reader-windows.ts';
@@ -121,7 +121,7 @@ export class Turns implements Service<TransactionWaiter> {
     const followsReaders = waiter.isCounted || waitQueue.isStrict(row);
     const isBusy =
       (followsReaders ? this.windows.hasReaders(tuple) : this.windows.isFull(tuple)) ||
-      (!waiter.isCounted && (locks.isChanging(tuple) || reservations.countedOn(tuple).size > 0));
+      (!waiter.isCounted && reservations.countedOn(tuple).size > 0);
     return isBusy || intent !== undefined || locks.isTaken(tuple) ? 'busy' : 'fits';
   }
 

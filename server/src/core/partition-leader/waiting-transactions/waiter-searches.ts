@@ -1,7 +1,7 @@
 /** Searches the tuples for the first waiter of a lane, which is new or may have missed a match. */
 import { Fifo } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
-import { type Row, untakenStates } from '../../partition/store/rows.ts';
+import { noRow, type Row, untakenStates } from '../../partition/store/rows.ts';
 import type { LeaderContext } from '../context/leader-context.ts';
 import { rowBytes } from '../search/comparison-costs.ts';
 import { isBefore } from '../search/ranked-list.ts';
@@ -115,16 +115,21 @@ export class WaiterSearches {
   /** Returns whether the waiter should look at more records. */
   #offerAll(waiter: TransactionWaiter, rows: readonly Row[]): boolean {
     const { waitQueue, comparisons, limits, state } = this.#context;
-    const fits = (row: Row): boolean => waiter.service.judge(waiter, row) === 'fits';
+    // An offer can serve a take, which changes the state.
+    const fits = (tuple: TupleId): boolean => {
+      const row = state.tuples.rowOf(tuple);
+      return row !== noRow && waiter.service.judge(waiter, row) === 'fits';
+    };
     let keptBytes = 0;
-    for (const row of rows) {
-      const [tuple, begin] = [state.tuples.idOf(row), comparisons.bytes];
+    for (const tuple of rows.map((row) => state.tuples.idOf(row))) {
+      const begin = comparisons.bytes;
       // The next waiters would otherwise each search past all reserved records.
       if (waiter.lane === undefined) waitQueue.offer(tuple);
-      else if (!waitQueue.isBlocked(waiter, tuple) && fits(row)) waitQueue.offerFound(waiter, row);
+      else if (!waitQueue.isBlocked(waiter, tuple) && fits(tuple))
+        waitQueue.offerFound(waiter, state.tuples.rowOf(tuple));
       else continue;
       if (comparisons.isSpent) return false;
-      if (waiter.lane === undefined || !fits(row)) continue;
+      if (waiter.lane === undefined || !fits(tuple)) continue;
       keptBytes += comparisons.bytes - begin;
       if (keptBytes <= keptShareMax * limits.comparedBytesMax) continue;
       // The next search gets further, because it skips the blocked records.

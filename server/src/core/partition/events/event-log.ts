@@ -51,6 +51,8 @@ export function comparePlaces(a: EventPlace, b: EventPlace): number {
 
 /** The event log of one partition. */
 export class EventLog {
+  /** Size of all events that were added since this replica was loaded, in bytes. */
+  addedBytes = 0;
   readonly #log = new ByteLog();
   readonly #limits: EventLimits;
   readonly #keepsNone: boolean;
@@ -122,13 +124,14 @@ export class EventLog {
 
   /**
    * Returns the encoded events after a position: at most `eventsMax`, and at most `bytesMax` bytes but
-   * at least one event. Returns 'compacted' if an event after the position was evicted. The events are
+   * at least one event, and none above the revision `until`. Returns 'compacted' if an event after the position was evicted. The events are
    * views that are valid until the next entry is applied.
    */
   records(
     after: EventPlace,
     eventsMax: number,
     bytesMax: number,
+    until: number = Number.POSITIVE_INFINITY,
   ): readonly Uint8Array[] | 'compacted' {
     if (comparePlaces(after, this.cutPlace) < 0) return 'compacted';
     if (comparePlaces(after, this.lastPlace) >= 0) return [];
@@ -144,6 +147,7 @@ export class EventLog {
       const record = log.at(position);
       bytes += record.length;
       if (records.length > 0 && bytes > bytesMax) break;
+      if (until < this.#last.revision && placeOf(record).revision > until) break;
       records.push(record);
       position = log.next(position);
     }
@@ -177,6 +181,7 @@ export class EventLog {
     putEvent(log.room(length), kind, last, tuples, row, more);
     if (!isFirst) log.patch(this.#newest, lastFlagAt, 0);
     this.#newest = log.commit(length);
+    this.addedBytes += length;
   }
 
   /**

@@ -14,7 +14,7 @@ import {
   NumberMap,
   type Value,
 } from '@tuplet/proto';
-import type { LogIndex, SpaceId } from '../../../base/ids.ts';
+import type { SpaceId } from '../../../base/ids.ts';
 import { required } from '../../../base/wire-fields.ts';
 import type { Definition, Limit } from '../../../schema/gen/log.ts';
 import type { DefinitionItem, TakesUntil } from '../../../schema/gen/snapshot.ts';
@@ -42,7 +42,6 @@ type DefinitionParts = KeyParts & Pick<JobParts, 'limits' | 'format'>;
 export interface GridParts extends JobParts, KeyParts {
   readonly definitions: Definitions;
   readonly family: { keyCutOf(space: SpaceId, tag: Value): Pick<Definition, 'key'> | undefined };
-  revisionAt(index: LogIndex): LogIndex;
 }
 
 /** A definition that is in force. */

@@ -29,6 +29,8 @@ type JobRows = Pick<TupleRows, 'space' | 'state' | 'setOutlastsLease'>;
  * unless it is cancelled, has a trace or comes from a schedule.
  */
 export class JobTable {
+  /** For the leader. Called when the job of a row changes. */
+  onChanged: ((row: Row) => void) | undefined;
   readonly #rows: JobRows;
   readonly #jobs = new NumberMap<Job>();
   /** The size of all steps in each space, in bytes. */
@@ -137,6 +139,7 @@ export class JobTable {
     if (isEmpty(job)) return;
     const session = job.claim?.session ?? 0;
     const { schedule } = job.origin;
+    this.onChanged?.(row);
     this.#jobs.set(row, job);
     this.#countBytes(row, job, 1);
     if (mayNeedCleanup(job)) this.#rows.setOutlastsLease(row, true);
@@ -152,6 +155,7 @@ export class JobTable {
     if (job === undefined) return;
     const session = job.claim?.session ?? 0;
     const { schedule } = job.origin;
+    this.onChanged?.(row);
     this.#jobs.delete(row);
     this.#countBytes(row, job, -1);
     if (mayNeedCleanup(job)) this.#rows.setOutlastsLease(row, false);

@@ -218,6 +218,7 @@ export function readHeader(
     read,
   });
   state.revisionOffset = header.revisionOffset;
+  state.joinedCommands = header.joinedCommands ?? 0;
   state.changeAttempt = header.changeAttempt ?? 0;
   state.level = header.entryLevel ?? header.level;
   state.snapshotLevel = header.level;

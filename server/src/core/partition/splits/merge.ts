@@ -34,6 +34,7 @@ export function applyMerge(state: SplitParts, { number, closed }: MergeCommand):
   outbox.receive(split.child, number);
   // The next revision of each moved tuple must be higher than its last one, because it is a fencing token.
   state.revisionOffset = Math.max(counter, counterOfRevision(state.revision)) - state.appliedIndex;
+  state.joinedCommands = 0;
   state.tupleCounter = Math.max(counter, state.tupleCounter);
   const { revision, timestampMs } = state;
   family.addMerge({ ...closed.merge, revision, timestampMs });

@@ -15,6 +15,7 @@ export interface SplitParts extends DefineParts {
   timestampMs: TimestampMs;
   isTainted: boolean;
   revisionOffset: number | undefined;
+  joinedCommands: number;
   lostTuples: number;
   changeAttempt: number;
   division: Division | undefined;

@@ -45,6 +45,17 @@ export class ComparisonMeter implements Meter {
     this.lockBudget.bytesLeft = lockBytesMax;
   }
 
+  /** Runs a piece of work inside the current one. It has its own limit, and then counts towards that of the outer one. */
+  nested<Result>(bytesMax: number, work: () => Result): Result {
+    const [end, { bytesLeft }] = [this.#end, this.lockBudget];
+    this.beginWork(bytesMax);
+    const result = work();
+    this.#piece += 1;
+    this.#end = end;
+    this.lockBudget.bytesLeft = bytesLeft;
+    return result;
+  }
+
   add(bytes: number): void {
     this.#bytes += bytes;
   }

@@ -95,7 +95,6 @@ test('E2: a write takes effect once, and a resend gets the first outcome', (t) =
     kind: 'write',
     space: home,
     tuples: [tuple('a'), tuple('b', 50)],
-    handOvers: [],
   } as const;
   const first = d.do({ ...write, operation: op(away, 1) });
   const again = d.do({ ...write, operation: op(away, 1) }, 1_000);
@@ -124,9 +123,7 @@ test('E2: a write takes effect even if one of its hand-overs is not admitted', (
     ],
   });
   t.is(outcome.kind, 'result');
-  if (outcome.kind !== 'result') return;
-  const came = outcome.handOvers?.map((h) => (h.kind === 'stop' ? h.why : taken(h)));
-  t.deepEqual(came, [['c'], 'closed', ['c']]);
+  t.deepEqual(taken(d.hand(op(away, 2), 1 as TupleId)), ['c']);
   t.deepEqual(d.ready(), ['a', 'b']);
 });
 
@@ -150,7 +147,7 @@ test('increments of one tuple in flight build on each other, and a changed tuple
   const bytes = encodeTuple(['counter', 5]);
   const tuples = [{ slot: 0 as Slot, bytes, leaseMs: undefined }];
   const write = { kind: 'write', operation: undefined, space: home } as const;
-  d.do({ ...write, tuples, handOvers: [] });
+  d.do({ ...write, tuples });
   const id = d.state.tuples.idOf(d.state.tuples.oldest(home));
   const increment = (template: Template, delta: number) => {
     const outcome = d.commit([incrementing(template, 1, delta, id)]);
@@ -481,7 +478,6 @@ test('a dropped space accepts no writes, even after a snapshot, but resent ones 
     ...{ kind: 'write', operation: op(away, sequence), space: home },
     ...{
       tuples: [{ slot: 0 as Slot, bytes: Buffer.from('a'), leaseMs: undefined }],
-      handOvers: [],
     },
   });
   t.is(d.do(write(1)).kind, 'result');
@@ -511,7 +507,7 @@ test('a dropped space loses its tuples in one batch, including its claims', (t) 
   d.know(away);
   const tuples = Array.from({ length: 500 }, () => tuple('a'));
   const write = { kind: 'write', operation: undefined, space: home, tuples } as const;
-  d.do({ ...write, handOvers: [] });
+  d.do({ ...write });
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
   const [id] = [d.state.tuples.idOf(d.state.tuples.oldestReady(home))];
   d.do({ kind: 'hand', operation: op(away, 1), tuples: [id], claim });

@@ -159,7 +159,7 @@ function mirror(state: PartitionState): { ready: Map<Row, TupleId>; present: Map
       if (state.tuples.rows.isReady(row)) heard.ready.set(row, state.tuples.idOf(row));
       else heard.ready.delete(row);
     },
-    renewed: (row) => strictEqual(heard.ready.get(row), state.tuples.idOf(row)),
+    renewed: (row) => strictEqual(heard.ready.has(row), state.tuples.rows.isReady(row)),
     removed: (row) => {
       strictEqual(heard.present.get(row), text(row));
       heard.present.delete(row);

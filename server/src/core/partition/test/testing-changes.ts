@@ -7,13 +7,15 @@ import type {
   AttemptId,
   Checks,
   ClaimKey,
-  CommitCommand,
   NewTuple,
+  OldCommitCommand,
   Part,
   PartChange,
+  PrepareCommand,
   Step,
 } from '../../../schema/gen/log.ts';
 import type { PartitionState } from '../partition-state.ts';
+import { footprintOf } from '../transactions/commit.ts';
 import { Plan } from '../transactions/plan.ts';
 
 /** A change without its position. */
@@ -98,10 +100,25 @@ export function partOf(
   };
 }
 
+/** Prepares changes of space 1 that have nothing in their way. */
+export function preparing(
+  state: PartitionState,
+  attempt: AttemptId,
+  ...changes: readonly TestChange[]
+): PrepareCommand {
+  const space = 1 as SpaceId;
+  const plan = new Plan(state, space, false, () => []);
+  for (const change of numbered(changes)) plan.add(change);
+  return {
+    kind: 'prepare',
+    intent: { ...footprintOf(state, space, plan, undefined), attempt, age: 1 },
+  };
+}
+
 /** Commits changes of space 1 that are all in this partition. */
 export function committing(
   state: PartitionState,
   ...changes: readonly TestChange[]
-): CommitCommand {
-  return { kind: 'commit', operation: undefined, part: partOf(state, changes) };
+): OldCommitCommand {
+  return { kind: 'old-commit', operation: undefined, part: partOf(state, changes) };
 }

@@ -40,12 +40,12 @@ import type {
 } from '../../../schema/gen/log.ts';
 import type { Rejection, Result } from '../../../schema/gen/results.ts';
 import { levels } from '../../../schema/levels.ts';
-import { storedOutcome } from '../apply.ts';
 import type { SpaceEvent } from '../events/event-codec.ts';
 import { plainDefinition } from '../grid/definition.ts';
 import type { Outcome } from '../outcome.ts';
 import { PartitionState } from '../partition-state.ts';
 import { SnapshotLoader } from '../snapshot/snapshot-load.ts';
+import { storedOutcome } from '../transactions/operations.ts';
 import { committing, deletion, partOf, putting, type TestChange } from './testing-changes.ts';
 import { readEvents } from './testing-events.ts';
 
@@ -111,7 +111,6 @@ export class Driver {
       operation: undefined,
       space: (more.space ?? home) as SpaceId,
       tuples: [tuple(text, more.leaseMs, more.slot)],
-      handOvers: [],
     });
     assert(outcome.kind === 'result', 'an unconditional write has a result');
     assert(outcome.result.kind === 'written', 'the write succeeds');
@@ -175,7 +174,12 @@ export class Driver {
   }
 
   prepare(attempt: AttemptId, changes: readonly TestChange[], checks?: Partial<Checks>): Outcome {
-    return this.do({ kind: 'prepare', attempt, age: 1, part: partOf(this.state, changes, checks) });
+    return this.do({
+      kind: 'old-prepare',
+      attempt,
+      age: 1,
+      part: partOf(this.state, changes, checks),
+    });
   }
 
   /** Delivers the outcome of an attempt from its home. */

@@ -141,9 +141,9 @@ const makers: readonly Make[] = [
 /** These work on a few records in one space, so that a job gets steps, is debounced, expires and is ended. */
 const jobMakers: readonly Make[] = [
   ...repeat(4, makeJobClaim),
-  ...repeat(3, (m, c) => ({ kind: 'commit', operation: undefined, part: jobPartOf(m, c) })),
+  ...repeat(3, (m, c) => ({ kind: 'old-commit', operation: undefined, part: jobPartOf(m, c) })),
   (m, c): Command => ({
-    kind: 'prepare',
+    kind: 'old-prepare',
     attempt: attemptOf(1, m.index),
     age: c.b,
     part: jobPartOf(m, c),
@@ -255,7 +255,7 @@ function makeHand(model: StateModel, choice: Choice): Command {
 function makeJobClaim(model: StateModel, choice: Choice): Command {
   const ready = [...model.tuples.values()].filter(({ state }) => state === 'ready');
   if (ready.length === 0)
-    return { kind: 'commit', operation: undefined, part: jobPartOf(model, choice) };
+    return { kind: 'old-commit', operation: undefined, part: jobPartOf(model, choice) };
   const sequence = model.index as number as Sequence;
   const operation = { ...sessionOperation({ ...choice, d: 4 }), sequence };
   const claim = choice.a % 5 === 0 ? undefined : claimOptions(choice);
@@ -383,7 +383,7 @@ function makeCommit(model: StateModel, choice: Choice): Command {
   const prepared = choice.d % 7 === 0 ? abortOf(model, choice) : undefined;
   const veto = choice.d % 19 === 0 ? ({ cause: 'conflict', values: ['k'] } as const) : undefined;
   return {
-    kind: 'commit',
+    kind: 'old-commit',
     operation: choice.a % 3 === 0 ? operation(choice) : undefined,
     part,
     prepared,
@@ -393,7 +393,7 @@ function makeCommit(model: StateModel, choice: Choice): Command {
 
 function makePrepare(model: StateModel, choice: Choice): Command {
   const attempt = attemptOf(1 + (choice.a % 2), choice.c % 9);
-  return { kind: 'prepare', attempt, age: choice.b, part: partOf(model, choice) };
+  return { kind: 'old-prepare', attempt, age: choice.b, part: partOf(model, choice) };
 }
 
 /** Often continues a claim, and changes the same record. */

@@ -22,7 +22,6 @@ import type {
   ClaimLoss,
   ClaimOptions,
   Command,
-  CommitCommand,
   DeliverCommand,
   DropSpaceCommand,
   Effect,
@@ -35,11 +34,12 @@ import type {
   HandCommand,
   KnowCommand,
   NewTuple,
+  OldCommitCommand,
+  OldPrepareCommand,
   OpenSessionCommand,
   Operation,
   OutboxMessage,
   Part,
-  PrepareCommand,
   ReceiptCommand,
   RenewCommand,
   RequestOperation,
@@ -60,7 +60,7 @@ import type {
 } from '../../../schema/gen/results.ts';
 import { serverReason } from '../../../schema/job-reasons.ts';
 import type { SpaceEvent } from '../events/event-codec.ts';
-import type { OperationOutcome, Outcome } from '../outcome.ts';
+import type { Outcome } from '../outcome.ts';
 import {
   canBeReplaced,
   hasSteps,
@@ -284,9 +284,9 @@ export class StateModel {
         return this.#hand(command);
       case 'receipt':
         return this.#receipt(command);
-      case 'commit':
+      case 'old-commit':
         return this.#commit(command);
-      case 'prepare':
+      case 'old-prepare':
         return this.#prepare(command);
       case 'abort':
         this.#decide(command, false);
@@ -342,6 +342,9 @@ export class StateModel {
       case 'reorder-waits':
       case 'skip':
       case 'split':
+      // Old commands are planned into these, and then applied by the same code.
+      case 'commit':
+      case 'prepare':
       case 'close':
       case 'merge':
         throw new Error(`the model lacks ${command.kind}`);
@@ -362,16 +365,13 @@ export class StateModel {
     const ids = tuples.map((tuple) => this.#writeOne(space, tuple));
     const result: Result = { kind: 'written', tuples: ids.map((id) => this.#written(id)) };
     this.#remember(command.operation, result);
-    const handOvers = command.handOvers.map(({ tuple, to, claim }): OperationOutcome => {
+    for (const { tuple, to, claim } of command.handOvers ?? []) {
       if (to.opens) this.#know(to);
       this.#lowWatermark(to);
-      const admitted = this.admit(to);
-      if (admitted !== 'ok') return { kind: 'stop', why: admitted };
-      const earlier = this.result(to);
-      if (earlier !== undefined) return { kind: 'result', result: earlier };
-      return { kind: 'result', result: this.#handTo(to, [ids[tuple] as TupleId], claim) };
-    });
-    return { kind: 'result', result, ...(handOvers.length > 0 && { handOvers }) };
+      if (this.admit(to) === 'ok' && this.result(to) === undefined)
+        this.#handTo(to, [ids[tuple] as TupleId], claim);
+    }
+    return { kind: 'result', result };
   }
 
   #writeOne(space: SpaceId, tuple: NewTuple): TupleId {
@@ -618,7 +618,7 @@ export class StateModel {
     return { kind: 'received' };
   }
 
-  #commit({ operation, part, prepared, veto }: CommitCommand): Outcome {
+  #commit({ operation, part, prepared, veto }: OldCommitCommand): Outcome {
     const failed =
       this.#begin(operation) ??
       (veto && this.#finish(operation, { kind: 'unchanged', rejection: veto }));
@@ -655,9 +655,8 @@ export class StateModel {
     return plan && isLocked && !isBlocked(this, plan) ? plan : undefined;
   }
 
-  #prepare({ attempt, part }: PrepareCommand): Outcome {
-    if (this.intents.has(JSON.stringify(attempt)))
-      return { kind: this.dropped.has(part.space) ? 'miss' : 'done' };
+  #prepare({ attempt, part }: OldPrepareCommand): Outcome {
+    if (this.intents.has(JSON.stringify(attempt))) return { kind: 'done' };
     const plan = this.#plan(part);
     if (plan === undefined) return { kind: 'miss' };
     const effects = plan.effects.map((effect) =>

@@ -1,16 +1,15 @@
-/** Applies the entries of transactions (protocol T2 to T5). */
+/** Applies the commands of transactions (protocol T3 to T5). Their leader has checked everything. */
 
 import { FieldOffsets, hash32 } from '@tuplet/proto';
 import { flatMap } from '../../../base/flat-map.ts';
 import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type {
   AbortCommand,
-  Checks,
   CommitCommand,
   Effect,
   Intent,
   NewTuple,
-  Part,
+  PartChange,
   PrepareCommand,
 } from '../../../schema/gen/log.ts';
 import type { CommittedResult, OutboxMessagePlace } from '../../../schema/gen/results.ts';
@@ -22,7 +21,8 @@ import { finite } from '../store/deadlines.ts';
 import type { Footprint } from '../store/intents.ts';
 import { noRow, type Row } from '../store/rows.ts';
 import { prepareTuple } from '../tuples/write.ts';
-import { Plan } from './plan.ts';
+import { expanded } from './field-patches.ts';
+import type { Plan } from './plan.ts';
 
 /**
  * Extension of a lease or claim that would expire while an intent locks its tuple, in ms. Replicas must agree on it.
@@ -33,51 +33,45 @@ const noBytes = new Uint8Array();
 const none: readonly never[] = [];
 const offsets = new FieldOffsets();
 
-/** T3: commits a transaction. Returns undefined, and changes nothing, if the leader must decide again. */
-export function commit(
-  state: GridParts,
-  { part, prepared, batch }: CommitCommand,
-): CommittedResult | undefined {
-  // T2: only the leader can validate template reads, and it did so at index `since`. Without an intent, this entry must
-  // be the very next one.
-  const { templates = none, since = 0 } = part.checks ?? {};
-  if (templates.length > 0 && state.appliedIndex !== since + 1) return undefined;
-  const planned = planPart(state, part);
-  if (planned === undefined) return undefined;
-  countTakes(state, planned.effects);
-  const rows = planned.effects.map((effect) => carryOut(state, part.space, effect));
+/** T3: commits a transaction. */
+export function commit(state: GridParts, command: CommitCommand): CommittedResult {
+  const { space, prepared, batch } = command;
+  const effects = command.effects.map((effect) => expanded(state.tuples, effect));
+  countTakes(state, effects);
+  const rows = effects.map((effect) => carryOut(state, space, effect));
   const outboxMessages = prepared === undefined ? none : decide(state, prepared, true);
   const result = batch
-    ? { batch: { ids: idsOf(state, part, batch.ids, rows) } }
-    : resultOf(state, part, planned.effects, rows);
+    ? { batch: { ids: idsOf(state, batch.ids, rows) } }
+    : resultOf(state, command, effects, rows);
   return { kind: 'committed', ...result, outboxMessages };
 }
 
-/** Completes the ids of a batch. Each change of the part has written one of the rows. */
-function idsOf(
-  { tuples }: GridParts,
-  { changes }: Part,
-  others: readonly number[],
-  rows: readonly Row[],
-): number[] {
-  const own = new Map(rows.map((row, at) => [changes[at]?.position, tuples.idOf(row)]));
-  return others.map((id, position) => own.get(position) ?? id);
+/** Completes the ids of a batch with those of the rows that were written here. */
+function idsOf({ tuples }: GridParts, others: readonly number[], rows: readonly Row[]): number[] {
+  const own = rows.values().map((row) => tuples.idOf(row));
+  return others.map((id) => id || (own.next().value ?? 0));
 }
 
-/** What the only change of a part has done. */
+/** What the result of a commit with these changes must tell. */
+export function reportOf(changes: readonly PartChange[]): Pick<CommitCommand, 'report' | 'field'> {
+  const action = changes.length === 1 ? changes[0]?.action : undefined;
+  if (action?.kind === 'increment') return { report: 'sum', field: action.field };
+  return { report: action && (action.kind === 'delete' ? 'found' : 'written') };
+}
+
+/** What the only change of a commit has done. */
 function resultOf(
   { tuples }: GridParts,
-  { changes }: Part,
+  { report, field = 0 }: CommitCommand,
   [effect]: readonly Effect[],
   [row = noRow]: readonly Row[],
 ): Pick<CommittedResult, 'written' | 'found' | 'sum'> {
-  const action = changes.length === 1 ? changes[0]?.action : undefined;
-  if (action?.kind === 'delete') return { found: effect !== undefined };
-  if (action === undefined || effect?.contents === undefined || row === noRow) return {};
-  if (action.kind === 'increment') {
+  if (report === 'found') return { found: effect !== undefined };
+  if (report === undefined || effect?.contents === undefined || row === noRow) return {};
+  if (report === 'sum') {
     const { bytes } = effect.contents;
     offsets.scan(bytes);
-    return { sum: bytes.slice(offsets.start(action.field), offsets.end(action.field)) };
+    return { sum: bytes.slice(offsets.start(field), offsets.end(field)) };
   }
   const { rows } = tuples;
   const leaseEndMs = finite(rows.leaseEndMs(row));
@@ -104,15 +98,13 @@ export function decide(
   });
 }
 
-/** T3: stores an intent. Returns false, and changes nothing, if the leader must decide again. */
-export function prepare(state: GridParts, { attempt, age, part }: PrepareCommand): boolean {
-  if (state.intents.get(attempt) !== undefined) return true;
-  const planned = planPart(state, part);
-  if (planned === undefined) return false;
-  countTakes(state, planned.effects);
-  const effects = planned.effects.map((effect) => prepareEffect(state, part.space, effect));
-  state.intents.add({ ...planned, attempt, age, effects });
-  return true;
+/** T3: stores an intent. */
+export function prepare(state: GridParts, { intent }: PrepareCommand): void {
+  countTakes(state, intent.effects);
+  const effects = intent.effects.map((effect) =>
+    prepareEffect(state, intent.space, expanded(state.tuples, effect)),
+  );
+  state.intents.add({ ...intent, effects });
 }
 
 /** A new tuple gets its row now, and with it its age and its key. Copies bytes, because entries share memory. */
@@ -148,20 +140,14 @@ function countTakes({ tuples, definitions }: GridParts, effects: readonly Effect
     if (isTaken && tuple) definitions.countTake(tuples.rowOf(tuple));
 }
 
-/** Undefined unless the part can commit now, and changes only tuples that the leader has locked. */
-function planPart(
-  state: GridParts,
-  { space, changes, checks, locked }: Part,
-): Footprint | undefined {
-  if (checks !== undefined && !areUnchanged(state, space, checks)) return undefined;
-  const plan = new Plan(state, space, false, () => (checks ? [checks] : none));
-  if (changes.some((change) => plan.add(change) !== undefined)) return undefined;
-  const footprint = footprintOf(state, space, plan, checks);
-  // Otherwise a take in flight could get contents that its template does not match.
-  let next = 0;
-  for (const { tuple } of footprint.effects)
-    if (tuple !== undefined && tuple !== locked[next++]) return undefined;
-  return state.intents.blockerOf(footprint) === undefined ? footprint : undefined;
+/** What a transaction has read in a partition. */
+export interface ReadTuples {
+  /** The tuples that it has found. */
+  readonly tuples: Intent['readTuples'];
+  /** The keys without a tuple, each as `[tag, key]`. */
+  readonly absent: readonly Uint8Array[];
+  /** The templates whose matches must not change. */
+  readonly templates: Intent['templates'];
 }
 
 /** The footprint of plain writes. */
@@ -185,7 +171,7 @@ export function footprintOf(
   state: GridParts,
   space: SpaceId,
   { effects, changedKeys }: Pick<Plan, 'changedKeys'> & Pick<Footprint, 'effects'>,
-  checks: Checks | undefined,
+  checks: ReadTuples | undefined,
 ): Footprint {
   const { tuples: readTuples = none, absent = none, templates = none } = checks ?? {};
   const readKeys = flatMap(absent, (each) => {
@@ -193,27 +179,6 @@ export function footprintOf(
     return 'cause' in key ? [] : hash32(key.bytes);
   });
   return { space, effects, changedKeys, readTuples, readKeys, templates };
-}
-
-/** T2: whether the entries since the leader's decision have left the tuples and keys alone that were read. */
-function areUnchanged(
-  state: GridParts,
-  space: SpaceId,
-  { since, tuples: ids, absent }: Checks,
-): boolean {
-  const { tuples, timestampMs } = state;
-  const revision = state.revisionAt(since);
-  const { rows } = tuples;
-  const isSame = (row: Row): boolean =>
-    row !== noRow &&
-    rows.revision(row) <= revision &&
-    rows.isPresent(row) &&
-    !rows.isExpired(row, timestampMs);
-  const isAbsent = (tagAndKey: Uint8Array): boolean => {
-    const key = encodeKey(state, space, tagAndKey);
-    return 'cause' in key || key.keys.rowWith(key.bytes) === noRow;
-  };
-  return ids.every((id) => isSame(tuples.rowOf(id))) && absent.every(isAbsent);
 }
 
 /**

@@ -1,6 +1,6 @@
 /**
  * Works out what the changes of a transaction do to the tuples of a partition, without changing anything. The leader
- * plans to decide and to serve reads, and each replica plans again when it applies the entry (protocol L3).
+ * plans to decide and to serve reads, and logs the effects (protocol L3).
  */
 
 import {
@@ -103,7 +103,6 @@ export class Plan {
   readonly #space: SpaceId;
   readonly #isForRead: boolean;
   readonly #reads: () => readonly Reads[];
-  readonly #follows: Intent | undefined;
   readonly #byRow = new Map<Row, Draft>();
   // Most plans need none of these.
   #byKey: Map<string, Draft> | undefined;
@@ -116,17 +115,9 @@ export class Plan {
 
   /**
    * `isForRead`: the plan only shows a transaction its own changes, so claims and intents are no obstacles.
-   * `reads` returns its reads in this partition, for `#isSuperseded`. The intent `follows` is no obstacle, because it ends
-   * before this plan is applied.
+   * `reads` returns its reads in this partition, for `#isSuperseded`.
    */
-  constructor(
-    state: GridParts,
-    space: SpaceId,
-    isForRead: boolean,
-    reads: () => readonly Reads[],
-    follows?: Intent,
-  ) {
-    this.#follows = follows;
+  constructor(state: GridParts, space: SpaceId, isForRead: boolean, reads: () => readonly Reads[]) {
     this.#reads = reads;
     this.#state = state;
     this.#space = space;
@@ -524,7 +515,7 @@ export class Plan {
     const intent = this.#isForRead
       ? undefined
       : this.#state.intents.changerOfKey(this.#space, hash);
-    if (intent !== undefined && intent !== this.#follows) return { kind: 'locked', intent };
+    if (intent !== undefined) return { kind: 'locked', intent };
     const row = key.keys.rowWith(key.bytes);
     const isHidden = this.#isForRead && row !== noRow && !this.#state.tuples.rows.isPresent(row);
     const draft =
@@ -544,7 +535,7 @@ export class Plan {
     const { tuples, intents } = this.#state;
     if (!this.#isForRead) {
       const intent = intents.changerOf(row);
-      if (intent !== undefined && intent !== this.#follows) return { kind: 'locked', intent };
+      if (intent !== undefined) return { kind: 'locked', intent };
       // The tuple is handed over. The client's take may already have finished, with only the receipt still in flight.
       if (!tuples.rows.isPresent(row)) return { kind: 'busy', tuple: tuples.idOf(row) };
     }

@@ -293,7 +293,7 @@ test('a consumer that does not read has at most one message in flight [8.10]', (
 
 test('a heartbeat that waits for the rest of a revision does not cause a busy loop', (t) => {
   const written = new Driver();
-  const write = { kind: 'write', operation: undefined, handOvers: [] } as const;
+  const write = { kind: 'write', operation: undefined } as const;
   written.do({ ...write, space: home, tuples: [newTuple('a'), newTuple('b')] });
   let reads = 0;
   const { clock, taken, stream } = follow(t, (after) => {

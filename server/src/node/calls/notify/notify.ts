@@ -9,6 +9,7 @@ import { FieldOffsets, matchTuple, type Template } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import type { LogIndex, PartitionId, SpaceId } from '../../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../../base/limits.ts';
+import { positionMax } from '../../../core/partition/durable-reader.ts';
 import {
   decodeEvent,
   type EventLabel,
@@ -25,11 +26,7 @@ import type { Failure } from '../../../schema/failure.ts';
 import type { Listing, TupleSlice } from '../../../schema/gen/coordination.ts';
 import type { Merge, Split } from '../../../schema/gen/map.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
-import {
-  type EventReader,
-  type EventSources,
-  positionMax,
-} from '../../network/event-sources/event-sources.ts';
+import type { EventReader, EventSources } from '../../network/event-sources/event-sources.ts';
 import { type CursorOrigin, type CursorPlace, encodeCursor } from './cursor.ts';
 import { afterMerge, placeAtBirth, type Relatives } from './follow-splits.ts';
 

@@ -82,6 +82,7 @@ function writeMessage(writer: Writer, { group, message }: GroupMessage): void {
   writeNumber(writer, 20, message.soundIndex);
   writeFlag(writer, 21, message.isDamaged);
   writeNumber(writer, 22, message.taintedIndex);
+  writeNumber(writer, 23, message.soundRevision);
 }
 
 function writeSnapshot(writer: Writer, { index, term, configuration, payload }: Snapshot): void {
@@ -158,6 +159,7 @@ function readMessage(reader: Reader, memory: PayloadMemory): GroupMessage {
   message.soundIndex = numberIn(rest, 20);
   message.isDamaged = flagIn(rest, 21);
   message.taintedIndex = numberIn(rest, 22);
+  message.soundRevision = numberIn(rest, 23);
   if (rest.position !== rest.end) throw malformed('a Raft message has an unexpected field');
   checkContent(message);
   return { group: group as GroupId, message };

@@ -4,19 +4,19 @@
  */
 import type { Cancel, Clock } from '../../../base/environment.ts';
 import type { LogIndex, NodeId, PartitionId, SpaceId } from '../../../base/ids.ts';
+import { DurableReader, durableCut, positionMax } from '../../../core/partition/durable-reader.ts';
 import { placeOf } from '../../../core/partition/events/event-codec.ts';
 import { comparePlaces } from '../../../core/partition/events/event-log.ts';
 import {
   allListed,
   type NextRead,
   type ReadPlace,
-  readNext,
 } from '../../../core/partition/notify-listing.ts';
 import type { EventsOutcome, Listing } from '../../../schema/gen/coordination.ts';
 import type { EventPlace } from '../../../schema/gen/results.ts';
 import type { EventHost } from '../requests/handlers.ts';
 import type { PeerRpc } from '../requests/peer-rpc.ts';
-import { type EventReader, type EventsBounds, positionMax } from './event-sources.ts';
+import type { EventReader, EventsBounds } from './event-sources.ts';
 import type { IndexAnswer } from './replica-ages.ts';
 
 /** Pause before a node asks for events again if no replica was available, in ms. */
@@ -59,6 +59,7 @@ export class ClusterEventReader implements EventReader {
   readonly #wake: () => void;
   readonly #pageBytes: number;
   readonly #cancelChange: Cancel;
+  readonly #ownReader = new DurableReader();
   #cancelOwn: Cancel | undefined;
   #cancelAgain: Cancel = () => undefined;
   /** The last answer. Events and tuples that were read from it are skipped. */
@@ -92,8 +93,8 @@ export class ClusterEventReader implements EventReader {
 
   bounds(after: EventPlace | undefined, answer: (bounds: EventsBounds | undefined) => void): void {
     const own = this.#own();
-    if (own !== undefined && after !== undefined && after.revision <= own.revision) {
-      answer(boundsUpTo(own.revision, own.eventLog.cutPlace));
+    if (own !== undefined && after !== undefined && after.revision <= this.#durable) {
+      answer(boundsUpTo(this.#durable, durableCut(own, this.#durable)));
     } else this.#decided(after, answer);
   }
 
@@ -132,7 +133,7 @@ export class ClusterEventReader implements EventReader {
   #cut(answer: (cut: EventPlace | undefined) => void): void {
     const own = this.#own();
     if (own !== undefined) {
-      answer(own.eventLog.cutPlace);
+      answer(durableCut(own, this.#durable));
       return;
     }
     this.#invoke(undefined, (outcome) => {
@@ -149,7 +150,8 @@ export class ClusterEventReader implements EventReader {
     listing?: Listing,
   ): NextRead | 'unavailable' {
     const own = this.#own();
-    if (own !== undefined) return readNext(own, after, listing, [eventsMax, bytesMax]);
+    if (own !== undefined)
+      return this.#ownReader.read(own, this.#durable, after, listing, [eventsMax, bytesMax]);
     this.#page = unreadOf(this.#page, after, listing);
     if (this.#page !== undefined) return this.#page;
     if (this.#isUnavailable) return 'unavailable';
@@ -172,6 +174,11 @@ export class ClusterEventReader implements EventReader {
     this.#cancelOwn ??= host.onApplied(partition, this.#wake);
     this.#silentSinceMs = undefined;
     return host.stateOfPartition(partition);
+  }
+
+  /** The revision up to which the local replica can be read. */
+  get #durable(): LogIndex {
+    return this.#sources.host.durableRevision(this.#partition);
   }
 
   get #isUnavailable(): boolean {

@@ -5,9 +5,6 @@ import type { NextRead, ReadPlace } from '../../../core/partition/notify-listing
 import type { Listing } from '../../../schema/gen/coordination.ts';
 import type { EventPlace } from '../../../schema/gen/results.ts';
 
-/** Higher than the position of any event, and the maximum that a cursor can encode. */
-export const positionMax = 0xffff_ffff;
-
 /** The oldest and newest position from which an event log can be read. */
 export interface EventsBounds {
   /**

@@ -4,8 +4,7 @@ import type { GroupId, NodeId, PartitionId } from '../../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../../base/limits.ts';
 import { TimeSlices } from '../../../base/time-slices.ts';
 import { reachableProblem } from '../../../core/cluster/nodes.ts';
-import { mapGroup } from '../../../core/cluster/placement-table.ts';
-import { readNext } from '../../../core/partition/notify-listing.ts';
+import { DurableReader, durableCut } from '../../../core/partition/durable-reader.ts';
 import type { NodeHealth, ReadEvents, ReadStatus } from '../../../schema/gen/coordination.ts';
 import type { PartitionHost } from '../../replicas/partition-host.ts';
 import type { GroupReads } from './group-reads.ts';
@@ -20,7 +19,7 @@ const eventWaitMs = 5_000;
 /** Functions of the node's host that are needed to read recent events. */
 export type EventHost = Pick<
   PartitionHost,
-  'hasReplica' | 'stateOfPartition' | 'onApplied' | 'eventBytesMax'
+  'hasReplica' | 'stateOfPartition' | 'durableRevision' | 'onApplied' | 'eventBytesMax'
 >;
 
 /** Functions of the node's host that answer requests. */
@@ -106,11 +105,8 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
       // deposed.
       host.readIndex(
         group,
-        (index) => {
-          const state = index && group !== mapGroup && host.stateOfPartition(group as PartitionId);
-          const revision = state ? state.revisionAt(index) : undefined;
-          answer(index === undefined ? undefined : { kind: 'read-index', index, revision });
-        },
+        (index, revision) =>
+          answer(index && { kind: 'read-index', index, revision: revision || undefined }),
         space,
       ),
     'transfer-leadership': ({ group, to }, answer) => {
@@ -160,17 +156,19 @@ function answerEvents(
   answer: AnswerTo<'read-events'>,
 ): void {
   if (after === undefined) {
-    const place = host.stateOfPartition(partition).eventLog.cutPlace;
+    const place = durableCut(host.stateOfPartition(partition), host.durableRevision(partition));
     answer({ kind: 'read-events', outcome: { kind: 'cut', place } });
     return;
   }
   const bytes = Math.min(bytesMax, notifyMessageBytes);
+  const reader = new DurableReader();
   const poll = (isLast: boolean): boolean => {
     if (!host.hasReplica(partition)) {
       answer(undefined);
       return true;
     }
-    const found = readNext(host.stateOfPartition(partition), { ...after, layout }, listing, [
+    const [state, durable] = [host.stateOfPartition(partition), host.durableRevision(partition)];
+    const found = reader.read(state, durable, { ...after, layout }, listing, [
       notifyEventsMax,
       bytes,
     ]);
@@ -192,7 +190,7 @@ function answerEvents(
     };
     const cancelLate = clock.after(eventWaitMs, answerNow);
     const cancelPoll = host.onApplied(partition, () => {
-      if (listing !== undefined) answerNow();
+      if (listing !== undefined && !reader.holdsSlice) answerNow();
       else if (poll(false)) stopWaiting();
     });
   });

@@ -31,7 +31,13 @@ const removeMs = 2_000;
 
 export type ScanHost = Pick<
   PartitionHost,
-  'hasReplica' | 'stateOfPartition' | 'readIndex' | 'onApplied' | 'loadRecords' | 'logCommand'
+  | 'hasReplica'
+  | 'stateOfPartition'
+  | 'readIndex'
+  | 'onApplied'
+  | 'whenDurable'
+  | 'loadRecords'
+  | 'logCommand'
 >;
 
 type Answer = (found: FinishedFound | undefined) => void;
@@ -92,7 +98,9 @@ export class HistoryScans {
       // An unexpected error is a bug, and ends the process.
       void this.#scan(request).then((found) => {
         this.#running -= 1;
-        answer(found);
+        // The scan may have seen jobs whose end is in flight.
+        if (found === undefined || !this.#host.hasReplica(request.partition)) answer(undefined);
+        else this.#host.whenDurable(request.partition, (isSo) => answer(isSo ? found : undefined));
         this.#clock.soon(() => this.#next());
       });
     }

@@ -42,6 +42,8 @@ export type HostEvent =
       readonly partition: PartitionId;
       readonly why: string;
     }
+  /** A former leader has gone back to its snapshot at this index, because it had applied entries that were not committed. */
+  | { readonly kind: 'rewound'; readonly group: GroupId; readonly index: LogIndex }
   | {
       readonly kind: 'snapshot-cut';
       readonly group: GroupId;

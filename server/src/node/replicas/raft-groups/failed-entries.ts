@@ -16,9 +16,10 @@ export function applyOrStop(
   index: LogIndex,
   entry: Entry,
   { map, onBug }: { readonly map: SpaceNames; readonly onBug: BugListener },
+  isJoined: boolean,
 ): Outcome | undefined {
   try {
-    return state.apply(index, entry);
+    return state.apply(index, entry, isJoined);
   } catch (error) {
     if (!state.isStopped || error instanceof DiskError) throw error;
     const what = describeCommand(entry.command, map);

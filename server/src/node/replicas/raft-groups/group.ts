@@ -94,7 +94,7 @@ export const noPast: GroupPast = {
  */
 export type SettleOf<Outcome> = { settle(outcome: Outcome, index: LogIndex): void }['settle'];
 
-/** A decoded entry. */
+/** A decoded command of an entry. */
 export interface GroupEntry<Command, Outcome = unknown> {
   /** The level of the cluster when it was written. */
   readonly level: number;
@@ -117,13 +117,16 @@ export interface GroupSurroundings {
   readonly map: { readonly level: number };
 }
 
-/** A command that this leader has proposed and not applied yet. */
+/** An entry of this leader that is not durable yet. */
 export interface Proposal<Outcome = unknown> {
   readonly index: LogIndex;
   readonly settle: SettleOf<Outcome> | undefined;
 }
 
-/** Thrown by `Group.propose`. */
+/** Receives the index of an entry, and in a partition the revision of its last command. */
+export type IndexAnswer = (index: LogIndex | undefined, revision?: LogIndex) => void;
+
+/** Thrown for a command that does not fit into the log. */
 export class EntryTooLarge extends Error {
   override readonly name = 'EntryTooLarge';
   readonly bytes: number;
@@ -193,15 +196,16 @@ export abstract class Group<Command, Outcome = unknown> {
   unusedFileBytes = 0;
   /** Size of the files that only the previous snapshot needs, in bytes. */
   olderFileBytes = 0;
-  /** The index that each follower has applied, by replica, as far as it has told this one. */
-  readonly appliedThere: Map<number, number> = new Map();
+  /** The index and the revision that each follower has applied, by replica, as far as it has told this one. */
+  readonly appliedThere: Map<number, { readonly index: number; readonly revision: number }> =
+    new Map();
   /** The followers that were tainted, or had more than `unappliedEntriesMax`, at their last answer to a heartbeat. */
   readonly lagging: Set<number> = new Set();
   /** Whether a snapshot from the leader is about to replace a tainted state. */
   isReplacing = false;
   /** Number of proposals that were still pending when a leadership ended. */
   lostCount = 0;
-  /** How often a snapshot from the leader has replaced the state. */
+  /** How often a snapshot has replaced the state. */
   installedCount = 0;
   /** Set while Raft appends a proposal. If it has thrown, its state is damaged, and the node must exit. */
   protected isAppending = false;
@@ -212,7 +216,7 @@ export abstract class Group<Command, Outcome = unknown> {
   #ledTerm = 0;
   /** The group's clock before this replica last began to lead. 0 in a new group. */
   clockBeforeLeadMs = 0;
-  // Invariant: sorted by index, and all above the applied index.
+  // Invariant: sorted by index, and all above the index that Raft knows as applied.
   readonly #proposals = new Fifo<Proposal<Outcome>>();
   /** Size of the payloads of these proposals, in bytes. */
   inFlightBytes = 0;
@@ -226,7 +230,7 @@ export abstract class Group<Command, Outcome = unknown> {
   /** How long turns have worked for it since its last leadership on this node began, in ms. */
   busyMs = 0;
   /** Callers of `readIndex` that are waiting. */
-  readonly #indexRequests = new Set<(index: LogIndex | undefined) => void>();
+  readonly #indexRequests = new Set<IndexAnswer>();
   /** When this entry is committed, a majority has applied the configuration. */
   #settling:
     | { readonly configurationIndex: number; readonly term: number; readonly index: LogIndex }
@@ -275,12 +279,33 @@ export abstract class Group<Command, Outcome = unknown> {
   /** Whether a snapshot can be written now. */
   get canSnapshot(): boolean {
     // A snapshot stores the configuration, which a taint can have left ahead of the state.
-    return !this.isTainted && this.replica.configurationIndex <= this.appliedIndex;
+    if (this.isTainted || this.replica.configurationIndex > this.appliedIndex) return false;
+    return !this.isAhead || this.epoch !== undefined;
   }
 
-  /** The last entry that was applied correctly. */
+  /** Whether the state has entries that may not be durable, because this replica has applied them as their leader. */
+  get isAhead(): boolean {
+    return this.appliedIndex > this.replica.log.applied;
+  }
+
+  /** Whether a later leader has replaced such entries. Only a snapshot can then make the state right. */
+  get isOverwritten(): boolean {
+    return this.isAhead && this.replica.log.term(this.appliedIndex) !== this.#appliedTerm;
+  }
+
+  /** The last durable entry that was applied correctly. */
   get soundIndex(): number {
-    return this.appliedIndex - (this.isTainted ? 1 : 0);
+    return Math.min(this.appliedIndex - (this.isTainted ? 1 : 0), this.replica.log.applied);
+  }
+
+  /** The revision of a partition up to which others may see its state. 0 for the map. */
+  get durableRevision(): LogIndex {
+    return 0 as LogIndex;
+  }
+
+  /** Calls `done` with whether the present state has become durable. False if this replica cannot tell, because it does not lead. */
+  whenDurable(done: (isDurable: boolean) => void): void {
+    done(!this.isAhead);
   }
 
   /** The last applied entry, except those that only log the clock of an idle group. */
@@ -288,8 +313,8 @@ export abstract class Group<Command, Outcome = unknown> {
     return this.appliedIndex;
   }
 
-  /** A replica that has applied this entry has all tuples up to the returned revision. */
-  revisionKnownAt(_index: number): number {
+  /** A replica that has applied this entry, with this revision, has all tuples up to the returned revision. */
+  revisionKnownAt(_index: number, _revision: number): number {
     return 0;
   }
 
@@ -309,13 +334,17 @@ export abstract class Group<Command, Outcome = unknown> {
   abstract tick(nowMs: number): void;
   /** Encodes an entry. */
   protected abstract readonly writeEntry: (writer: Writer, entry: GroupEntry<Command>) => void;
-  protected abstract decode(payload: Uint8Array): GroupEntry<Command, Outcome>;
-  /** Applies an entry and passes the outcome to its `settle` function. */
+  /** Decodes the commands of an entry. */
+  protected abstract decode(payload: Uint8Array): readonly GroupEntry<Command, Outcome>[];
+  /** Applies a committed command and passes the outcome to its `settle` function. `isJoined`: it is not the first of its entry. */
   protected abstract applyCommand(
     index: LogIndex,
     entry: GroupEntry<Command, Outcome>,
     nowMs: number,
+    isJoined: boolean,
   ): void;
+  /** Called after more entries have become durable, and the state has them. */
+  protected advanced(): void {}
   /** Skips an entry that does not change the state machine. */
   protected abstract pass(index: LogIndex): void;
   /** The last timestamp that the state machine has applied. */
@@ -331,7 +360,7 @@ export abstract class Group<Command, Outcome = unknown> {
   /** Continues with a tainted state, because no replica has a better one. */
   protected acceptTaint(): void {}
 
-  /** Maximum size of a command's entry, in bytes. Default: the limit of the log. */
+  /** Maximum size of an encoded command, in bytes. Default: the limit of the log. */
   protected entryBytesMax?(command: Command): number;
 
   /** See `PartitionState.prepareFor`. */
@@ -358,7 +387,7 @@ export abstract class Group<Command, Outcome = unknown> {
     return this.#lastTimestamp.sinceMs;
   }
 
-  /** Whether the group accepts new work: it serves calls, and is not handing over its leadership, setting its clock or splitting. */
+  /** Whether the group accepts new work: it serves calls, and is not handing over its leadership or splitting. */
   get takesWork(): boolean {
     if (this.epoch === undefined || this.#handOver !== undefined) return false;
     return this.appliedIndex >= this.#leading().barrierIndex;
@@ -369,7 +398,7 @@ export abstract class Group<Command, Outcome = unknown> {
     return this.#appliedTerm;
   }
 
-  /** Number of proposals of this leader that are not applied yet. */
+  /** Number of entries of this leader that are not durable yet. */
   get inFlightEntries(): number {
     return this.#proposals.size;
   }
@@ -380,9 +409,8 @@ export abstract class Group<Command, Outcome = unknown> {
   }
 
   /**
-   * Appends a command to the log and returns its index. Calls `settle` if this leadership applies
-   * the entry. Throws EntryTooLarge, EncodeError or DecodeError, and appends nothing, unless every replica
-   * can store and read the entry.
+   * Appends a command to the log as an entry of its own, and returns its index. The entry is applied when it is durable.
+   * Calls `settle` if that is in this leadership. Throws like `encode`, and then appends nothing.
    */
   propose(
     command: Command,
@@ -391,36 +419,70 @@ export abstract class Group<Command, Outcome = unknown> {
     level: number = this.#around.map.level,
   ): LogIndex {
     const index = (this.replica.log.lastIndex + 1) as LogIndex;
-    const entry = { level, timestampMs: this.timestampMs(nowMs), command };
-    let payload: Uint8Array;
-    try {
-      payload = this.payloads.encode(this.writeEntry, entry);
-    } catch (error) {
-      if (error instanceof LevelTooLow) return this.propose(command, nowMs, settle, error.needed);
-      throw error;
-    }
-    const bytesMax = this.entryBytesMax?.(command) ?? logPayloadBytesMax;
-    if (payload.length > bytesMax) throw new EntryTooLarge(payload.length, bytesMax);
-    // The level may have left out fields. The leader must apply the same as its followers. On a single
-    // node, the payload is overwritten before that.
-    const isWhole = level >= levels.levelMax;
-    // Only the decoder checks the limits of fields.
-    const decoded = this.decode(isWhole ? payload : payload.slice());
+    const { entry, payload } = this.#encode(command, nowMs, level, this.payloads);
     this.isAppending = true;
     assert(this.replica.propose(payload) === index, 'a leader must accept proposals');
     this.isAppending = false;
-    this.replica.log.entry(index).read = isWhole ? entry : decoded;
+    this.replica.log.entry(index).read = [entry];
     this.#proposals.push({ index, settle });
     this.inFlightBytes += payload.length;
     return index;
   }
 
   /**
-   * Proposes a command that sets the clock by `byMs`. Later entries have timestamps of the new
-   * clock.
+   * Appends a command that the caller must apply at once, to the open entry if `mayJoin` is set and that has room.
+   * Throws like `encode`, and then appends nothing.
    */
-  protected proposeClock(command: Command, byMs: number, nowMs: number): void {
-    this.proposeBarrier(command, nowMs);
+  protected append(
+    command: Command,
+    nowMs: number,
+    mayJoin: boolean,
+  ): { readonly entry: GroupEntry<Command, Outcome>; readonly isJoined: boolean } {
+    const { log, openEntry, term } = this.replica;
+    const { entry, payload } = this.#encode(command, nowMs, this.#around.map.level, openEntry);
+    // Only Raft's own entries can be in between, because the others are barriers.
+    while (this.appliedIndex < log.lastIndex) this.pass((this.appliedIndex + 1) as LogIndex);
+    this.isAppending = true;
+    const { isJoined, bytes } = openEntry.add(payload, mayJoin, this.payloads);
+    this.isAppending = false;
+    if (!isJoined) this.#proposals.push({ index: log.lastIndex as LogIndex, settle: undefined });
+    this.inFlightBytes += bytes;
+    this.tailBytes += bytes;
+    this.dataLevel = Math.max(this.dataLevel, entry.level);
+    this.#appliedTerm = term;
+    this.touched = true;
+    return { entry, isJoined };
+  }
+
+  /**
+   * Encodes a command, and returns it as the followers will read it. Throws EntryTooLarge, EncodeError or DecodeError
+   * unless every replica can store and read it.
+   */
+  #encode(
+    command: Command,
+    nowMs: number,
+    level: number,
+    buffer: Pick<Payloads, 'encode'>,
+  ): { readonly entry: GroupEntry<Command, Outcome>; readonly payload: Uint8Array } {
+    const entry = { level, timestampMs: this.timestampMs(nowMs), command };
+    let payload: Uint8Array;
+    try {
+      payload = buffer.encode(this.writeEntry, entry);
+    } catch (error) {
+      if (error instanceof LevelTooLow) return this.#encode(command, nowMs, error.needed, buffer);
+      throw error;
+    }
+    const bytesMax = this.entryBytesMax?.(command) ?? logPayloadBytesMax;
+    if (payload.length > bytesMax) throw new EntryTooLarge(payload.length, bytesMax);
+    // The level may have left out fields, and the leader must apply the same as its followers.
+    const isWhole = level >= levels.levelMax;
+    // Only the decoder checks the limits of fields. The buffer is used again, so it must not refer to that.
+    const [decoded = entry] = this.decode(isWhole ? payload : payload.slice());
+    return { entry: isWhole ? entry : decoded, payload };
+  }
+
+  /** Later commands get the timestamps of a clock that was set by `byMs`. */
+  protected moveClock(byMs: number): void {
     this.#leading().timestamps.move(byMs);
   }
 
@@ -434,20 +496,20 @@ export abstract class Group<Command, Outcome = unknown> {
    * this call (ReadIndex, Ongaro 2014 §6.4). Passes undefined if the group does not serve here or
    * may have a newer leader. With a space, it also covers the commits that other partitions have answered for it.
    */
-  readIndex(answer: (index: LogIndex | undefined) => void, space?: SpaceId): void {
+  readIndex(answer: IndexAnswer, space?: SpaceId): void {
     if (this.epoch === undefined) {
       answer(undefined);
       return;
     }
     this.#indexRequests.add(answer);
-    const settle = (index?: LogIndex): void => {
-      if (this.#indexRequests.delete(answer)) answer(index);
+    const settle = (index?: LogIndex, revision?: LogIndex): void => {
+      if (this.#indexRequests.delete(answer)) answer(index, revision);
     };
     const confirm = (): void => {
-      // This index is enough: leaders acknowledge only applied entries, and this one had applied all
+      // This index is enough: leaders acknowledge only durable entries, and this one had applied all
       // entries of earlier leaders before it served.
-      const index = this.appliedIndex;
-      this.replica.confirm(() => settle(index));
+      const [index, revision] = [this.replica.log.applied as LogIndex, this.durableRevision];
+      this.replica.confirm(() => settle(index, revision));
     };
     if (space === undefined) confirm();
     else this.afterCommits(space, confirm, settle);
@@ -459,9 +521,9 @@ export abstract class Group<Command, Outcome = unknown> {
   }
 
   /** Stores what a follower has told with its answer to a heartbeat. */
-  onHeartbeatAnswer({ from, soundIndex, isDamaged, taintedIndex }: Message): void {
-    this.appliedThere.set(from, soundIndex);
-    const lags = taintedIndex > 0 || this.appliedIndex - soundIndex > unappliedEntriesMax;
+  onHeartbeatAnswer({ from, soundIndex, soundRevision, isDamaged, taintedIndex }: Message): void {
+    this.appliedThere.set(from, { index: soundIndex, revision: soundRevision });
+    const lags = taintedIndex > 0 || this.soundIndex - soundIndex > unappliedEntriesMax;
     if (lags) this.lagging.add(from);
     else this.lagging.delete(from);
     if (isDamaged) this.#damagedThere.set(from, taintedIndex > 0 ? 'state' : 'files');
@@ -492,7 +554,7 @@ export abstract class Group<Command, Outcome = unknown> {
     if (!this.takesWork || isChangePending) return false;
     const settling = this.#settling;
     if (settling?.configurationIndex === configurationIndex && settling.term === term)
-      return this.appliedIndex >= settling.index;
+      return replica.log.applied >= settling.index;
     this.#settling = { configurationIndex, term, index: replica.propose(noBytes) as LogIndex };
     return false;
   }
@@ -521,11 +583,11 @@ export abstract class Group<Command, Outcome = unknown> {
     }
   }
 
-  /** Decodes an entry once, and returns its command. Undefined for the entries of Raft itself. */
-  #read(entry: Entry): GroupEntry<Command, Outcome> | undefined {
+  /** Decodes an entry once, and returns its commands. Undefined for the entries of Raft itself. */
+  #read(entry: Entry): readonly GroupEntry<Command, Outcome>[] | undefined {
     if (entry.kind === EntryKind.change) decodeChange(entry.payload);
     else if (entry.payload.length > 0) entry.read ??= this.decode(entry.payload);
-    return entry.read as GroupEntry<Command, Outcome> | undefined;
+    return entry.read as readonly GroupEntry<Command, Outcome>[] | undefined;
   }
 
   /**
@@ -591,15 +653,16 @@ export abstract class Group<Command, Outcome = unknown> {
     const isBetter = (id: number): boolean =>
       this.isTainted &&
       (this.#damagedThere.get(id) !== 'state' ||
-        (this.appliedThere.get(id) ?? 0) > this.soundIndex);
+        (this.appliedThere.get(id)?.index ?? 0) > this.soundIndex);
     const target = answering.find((id) => !this.isDamagedAt(id)) ?? answering.find(isBetter);
-    const isBest = this.isTainted && !this.isReplacing && answering.length === others.length;
+    const keepsState = this.isTainted && !this.isReplacing && !this.isOverwritten;
+    const isBest = keepsState && answering.length === others.length;
     return target ?? (isBest ? replica.id : undefined);
   }
 
   /**
    * Hands the leadership over to another replica. The group accepts no new work. It hands over when
-   * all proposals are applied, or after `handOverWaitMs`. Does nothing if the group does not serve
+   * all its entries are durable, or after `handOverWaitMs`. Does nothing if the group does not serve
    * here.
    */
   handOver(target: number, nowMs: number): void {
@@ -609,7 +672,7 @@ export abstract class Group<Command, Outcome = unknown> {
   }
 
   /**
-   * Transfers the leadership at once, because the disk hangs and proposals cannot be applied. The
+   * Transfers the leadership at once, because the disk hangs and no entry can become durable. The
    * voter with the most complete log takes over.
    */
   giveUpLeadership(nowMs: number): void {
@@ -633,22 +696,38 @@ export abstract class Group<Command, Outcome = unknown> {
     if (this.replica.transferLeader(handOver.target) === 'begun') this.settleRole(nowMs);
   }
 
-  /** Applies committed entries until there are none, the slice is over or `countMax` is reached. */
+  /**
+   * Applies committed entries until there are none, the slice is over or `countMax` is reached. Only passes those that
+   * this replica has applied as their leader.
+   */
   applyCommitted(slice: Slice, countMax: number): void {
     const { replica } = this;
-    for (let left = countMax; left > 0 && this.hasCommitted && !slice.over(); left -= 1)
-      // Without its changes of the members, a tainted replica could not campaign, and the group may need its log.
-      if (this.isTainted) replica.applyChanges();
-      else this.#apply(replica.log.entry(this.appliedIndex + 1), slice.nowMs);
-    replica.applied(this.appliedIndex);
+    const { log } = replica;
+    // Without its changes of the members, such a replica could not campaign, and the group may need its log.
+    if (this.isTainted || this.isOverwritten) replica.applyChanges();
+    if (this.isTainted && !this.isOverwritten)
+      replica.applied(Math.min(this.appliedIndex, log.appliable));
+    for (let left = countMax; left > 0 && this.#canApply && !slice.over(); left -= 1)
+      if (!this.#apply(log.entry(log.applied + 1), slice.nowMs)) break;
+    replica.applied(log.applied);
+    this.advanced();
     // Raft may now leave a joint configuration. If that removes this leader, it can propose no more.
     this.settleRole(slice.nowMs);
   }
 
   /** Whether there are entries to apply. */
   get hasCommitted(): boolean {
-    const { replica } = this;
-    return this.isTainted ? replica.hasUncheckedEntries : replica.log.appliable > this.appliedIndex;
+    return this.isTainted || this.isOverwritten ? this.replica.hasUncheckedEntries : this.#canApply;
+  }
+
+  get #canApply(): boolean {
+    const { appliable, applied } = this.replica.log;
+    return appliable > applied && !this.isTainted && !this.isOverwritten && !this.isDividing;
+  }
+
+  /** Whether the state is being divided by a split, so that the next entry must wait. */
+  protected get isDividing(): boolean {
+    return false;
   }
 
   /**
@@ -665,7 +744,7 @@ export abstract class Group<Command, Outcome = unknown> {
     return this.replica.rests && !this.hasOpenWork;
   }
 
-  /** Updates the counters after a snapshot from the leader has replaced the state. */
+  /** Updates the counters after a snapshot has replaced the state. */
   protected stateReplaced(past: GroupPast): void {
     assert(this.#leadership === undefined, 'a leader must not install a snapshot');
     this.tailBytes = past.tailBytes;
@@ -682,23 +761,13 @@ export abstract class Group<Command, Outcome = unknown> {
     if (this.#leadership !== undefined) this.#endLeadership();
   }
 
-  #apply(entry: Entry, nowMs: number): void {
+  /** Returns false if the entry needs more turns. */
+  #apply(entry: Entry, nowMs: number): boolean {
     const { index } = entry;
-    const read = this.#read(entry);
-    if (read !== undefined) {
-      if (this.prepareFor?.(read.command) === false) return;
-      // The entry stays in the log for a while, and must not keep this memory.
-      entry.read = undefined;
-      const { level, timestampMs, command } = read;
-      this.dataLevel = Math.max(this.dataLevel, level);
-      this.applyCommand(
-        index,
-        { level, timestampMs, command, settle: this.#endProposal(entry) },
-        nowMs,
-      );
-      this.tailBytes += entry.payload.length;
-      this.touched = true;
-    } else this.pass(index);
+    if (index > this.appliedIndex) {
+      if (!this.#applyToState(entry, nowMs)) return false;
+    } else this.#endProposal(entry);
+    this.touched = true;
     if (entry.kind === EntryKind.change) {
       // Drop the entries of a single node, whose payloads were overwritten, before a follower can get them.
       if (this.replica.isAlone) this.replica.applied(index - 1);
@@ -707,9 +776,31 @@ export abstract class Group<Command, Outcome = unknown> {
       this.replica.applied(index);
       this.settleRole(nowMs);
     }
-    this.#appliedTerm = entry.term;
+    this.replica.log.applied = index;
     this.moved = true;
     if (index === this.#leadership?.leadIndex && !this.isDamaged) this.beginServing();
+    return true;
+  }
+
+  #applyToState(entry: Entry, nowMs: number): boolean {
+    const { index } = entry;
+    const commands = this.#read(entry);
+    // A command that needs preparations is alone in its entry.
+    const [first] = commands ?? [];
+    if (first !== undefined && this.prepareFor?.(first.command) === false) return false;
+    // The entry stays in the log for a while, and must not keep this memory.
+    entry.read = undefined;
+    this.#appliedTerm = entry.term;
+    const settle = this.#endProposal(entry);
+    let isJoined = false;
+    for (const each of commands ?? []) {
+      this.dataLevel = Math.max(this.dataLevel, each.level);
+      this.applyCommand(index, settle ? { ...each, settle } : each, nowMs, isJoined);
+      isJoined = true;
+    }
+    if (commands === undefined) this.pass(index);
+    else this.tailBytes += entry.payload.length;
+    return true;
   }
 
   /** If this leadership has proposed an entry, returns the function that waits for its outcome. */

@@ -158,8 +158,8 @@ export class MapGroup extends Group<MapCommand, MapOutcome> {
     if (!wasBootstrapped && this.map.bootstrapped) this.#hooks.bootstrapped();
   }
 
-  protected override decode(payload: Uint8Array): GroupEntry<MapCommand> {
-    return decodeMessage(readMapEntry, payload);
+  protected override decode(payload: Uint8Array): readonly GroupEntry<MapCommand>[] {
+    return [decodeMessage(readMapEntry, payload)];
   }
 
   protected override applyCommand(

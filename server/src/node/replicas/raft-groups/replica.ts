@@ -1,6 +1,8 @@
-import { present } from '../../../base/assert.ts';
+import { assert, present } from '../../../base/assert.ts';
 import type { GroupId, LogIndex, Term } from '../../../base/ids.ts';
 import type { Configuration } from '../../../core/raft/configuration.ts';
+import { applyChange } from '../../../core/raft/configuration-change.ts';
+import { decodeChange } from '../../../core/raft/configuration-change-codec.ts';
 import { ProgressState } from '../../../core/raft/follower-progress.ts';
 import {
   type Entry,
@@ -13,6 +15,7 @@ import { type RaftOptions, raftDefaults } from '../../../core/raft/options.ts';
 import { RaftNode, type StepOutcome, type Write } from '../../../core/raft/raft-node.ts';
 import { type RaftStart, Role } from '../../../core/raft/state.ts';
 import type { LogWrite } from '../../storage/entry.ts';
+import { OpenEntry } from './open-entry.ts';
 
 /** Memory that a log entry needs in addition to its payload, in bytes (measured: 162). */
 export const tailEntryBytes = 200;
@@ -61,6 +64,16 @@ export interface Installation {
   readonly writtenCommit: number;
 }
 
+/** The members after the entry of a change. */
+export function configurationAfter(
+  before: Configuration,
+  { payload }: Pick<Entry, 'payload'>,
+): Configuration {
+  const outcome = applyChange(before, decodeChange(payload));
+  assert(outcome.kind === 'changed', 'a logged change must be valid');
+  return outcome.configuration;
+}
+
 /**
  * One replica of a group: passes the writes of the Raft core to the log, and keeps old entries for
  * lagging followers. Run a turn after each call that can cause work.
@@ -68,6 +81,8 @@ export interface Installation {
 export class Replica extends RaftNode {
   declare term: Term;
   readonly group: GroupId;
+  /** The leader's last entry, while more commands can join it. */
+  readonly openEntry: OpenEntry = new OpenEntry(this);
   readonly #ports: ReplicaPorts;
   /** The last commit index in a batch. */
   #writtenCommit: number;
@@ -110,6 +125,12 @@ export class Replica extends RaftNode {
   /** The members of the group after the last applied change. */
   get configuration(): Configuration {
     return this.tracker.configuration;
+  }
+
+  /** The members after an entry that need not be committed. A log has at most one change that is not applied. */
+  configurationAt(index: number): Configuration {
+    const change = this.unappliedChange(index);
+    return change ? configurationAfter(this.configuration, change) : this.configuration;
   }
 
   /** Whether this replica is the only member of its group. */
@@ -156,9 +177,15 @@ export class Replica extends RaftNode {
     return this.#installation === undefined && this.hasReady;
   }
 
+  /** Whether `collect` would only write the open entry. */
+  get onlyHasOpenEntry(): boolean {
+    return this.openEntry.isLast && this.log.unwrittenCount === 1 && !this.hasMessages;
+  }
+
   /** Does what the core requests: sends messages, answers reads and adds writes to the batch. */
   collect(batch: TurnBatch): void {
     while (this.hasWork) {
+      this.openEntry.close();
       const { messages, write, reads } = this.ready();
       for (const message of messages) this.#ports.send(message);
       for (const { index, answer } of reads) answer(index);

@@ -5,7 +5,8 @@ import type { LogIndex } from '../../../base/ids.ts';
 import { lengthTag } from '../../../base/wire-fields.ts';
 import type { PartitionState, Skip } from '../../../core/partition/partition-state.ts';
 import { type Entry, EntryKind } from '../../../core/raft/message.ts';
-import { type Command, fieldsOfCommand, readEntry } from '../../../schema/gen/log.ts';
+import { type Command, fieldsOfCommand } from '../../../schema/gen/log.ts';
+import { readCommands, sharedTag } from '../../../schema/log-payload.ts';
 
 const rareKinds = ['define', 'split', 'skip', 'merge', 'lead'] as const;
 const rareTags = rareKinds.map((kind) => lengthTag(fieldsOfCommand[kind]));
@@ -28,7 +29,9 @@ export function findSkips(state: PartitionState, committed: readonly Entry[]): r
   return committed.flatMap((entry) => {
     const command = rareCommand(entry);
     const isAhead = command?.kind === 'skip' && command.from > state.appliedIndex;
-    return isAhead ? { from: command.from, through: entry.index as LogIndex } : [];
+    return isAhead
+      ? { from: command.from, through: entry.index as LogIndex, position: command.position ?? 0 }
+      : [];
   });
 }
 
@@ -37,8 +40,13 @@ function rareCommand({ kind, payload }: Entry): Command | undefined {
   const reader = new Reader(payload);
   try {
     let tag = reader.tag();
+    // A rare command is alone in its entry.
+    if (tag === sharedTag) {
+      reader.length();
+      tag = reader.tag();
+    }
     for (; tag < commandTagMin; tag = reader.tag()) reader.uint64();
-    return rareTags.includes(tag) ? readEntry(new Reader(payload)).command : undefined;
+    return rareTags.includes(tag) ? readCommands(payload)[0]?.command : undefined;
   } catch (error) {
     // The replay will say what is wrong, and in which file.
     if (error instanceof DecodeError || error instanceof FormatError) return undefined;

@@ -4,7 +4,7 @@
  */
 
 import { hash64 } from '@tuplet/proto';
-import { assert, type BugListener, present, rethrow } from '../../../base/assert.ts';
+import { type BugListener, present, rethrow } from '../../../base/assert.ts';
 import type { Clock, Disk } from '../../../base/environment.ts';
 import { FormatError } from '../../../base/format-error.ts';
 import type { GroupId, LogIndex, PartitionId } from '../../../base/ids.ts';
@@ -22,12 +22,10 @@ import {
   emptyConfiguration,
   isAlone,
 } from '../../../core/raft/configuration.ts';
-import { applyChange } from '../../../core/raft/configuration-change.ts';
-import { decodeChange } from '../../../core/raft/configuration-change-codec.ts';
 import { decodeConfiguration } from '../../../core/raft/configuration-codec.ts';
 import { type Entry, noBytes, type Snapshot } from '../../../core/raft/message.ts';
-import { readEntry } from '../../../schema/gen/log.ts';
 import { readClusterMapState, readMapEntry } from '../../../schema/gen/map.ts';
+import { readCommands } from '../../../schema/log-payload.ts';
 import type { RecoveredGroup } from '../../storage/entry.ts';
 import { type FileStore, fileName } from '../../storage/file-store.ts';
 import { withSnapshot } from '../../storage/find-snapshots.ts';
@@ -40,6 +38,7 @@ import { Slice } from '../context/turn-slice.ts';
 import { applyOrStop } from '../raft-groups/failed-entries.ts';
 import { type GroupPast, noPast } from '../raft-groups/group.ts';
 import type { ReplicaStart } from '../raft-groups/replica.ts';
+import { configurationAfter } from '../raft-groups/replica.ts';
 import { snapshotTailShare } from '../snapshots/snapshotter.ts';
 import { findSkips, needsHost } from './peek-entries.ts';
 
@@ -355,12 +354,6 @@ function snapshotOf({ mark, context }: SnapshotSummary): Snapshot {
   return { index, term, configuration: decodeConfiguration(context), payload: noBytes };
 }
 
-function configurationAfter(before: Configuration, { payload }: Entry): Configuration {
-  const outcome = applyChange(before, decodeChange(payload));
-  assert(outcome.kind === 'changed', 'a committed change must be valid');
-  return outcome.configuration;
-}
-
 function levelOf({ map, states }: RecoveredState, group: GroupId): number {
   return group === mapGroup ? map.level : (states.get(group as PartitionId)?.snapshotLevel ?? 0);
 }
@@ -385,9 +378,11 @@ function applierOf(
       machine.apply(index, entry);
       return entry.level;
     }
-    const entry = decodeMessage(readEntry, payload);
-    applyOrStop(machine, index, entry, { map: state.map, onBug });
-    return entry.level;
+    const commands = readCommands(payload);
+    for (const [position, entry] of commands.entries())
+      if (!machine.isStopped)
+        applyOrStop(machine, index, entry, { map: state.map, onBug }, position > 0);
+    return Math.max(...commands.map(({ level }) => level));
   };
 }
 

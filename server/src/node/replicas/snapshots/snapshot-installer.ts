@@ -83,7 +83,7 @@ export class SnapshotInstaller {
       const stored =
         group instanceof MapGroup || !isUseful
           ? open
-          : withAddresses(open, records, this.#parts.storage, () => group.state);
+          : withAddresses(open, records, this.#parts.storage, () => group.durableState);
       for await (const chunk of stored) {
         if (this.#isStopping) throw new Error('the node is shutting down');
         if (isUseful) chunks.push(chunk);

@@ -105,7 +105,7 @@ export async function* withAddresses(
   chunks: Chunks,
   writer: FileWriter,
   { snapshots }: { readonly snapshots: Pick<SnapshotStore, 'withReserve'> },
-  own?: () => PartitionState,
+  own?: () => PartitionState | undefined,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const out = new Writer(chunkBytes);
   /** The records that are not written yet, and where their addresses belong in `out`. */
@@ -123,7 +123,7 @@ export async function* withAddresses(
   };
   const addOwn = (reader: Reader): void => {
     readTupleFields(reader, tuple);
-    const tuples = own?.().tuples;
+    const tuples = own?.()?.tuples;
     const row = tuples?.rowOf(tuple.id as TupleId) ?? noRow;
     if (tuples === undefined || row === noRow || tuples.rows.revision(row) !== tuple.revision)
       throw malformed('it leaves out a tuple that this replica does not have');

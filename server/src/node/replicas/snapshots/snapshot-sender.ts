@@ -113,10 +113,10 @@ export class SnapshotSender {
     this.#sending.set(key, forget);
     const progress = { bytes: 0, beganMs: clock.monotonicMs() };
     this.#progress.set(key, progress);
-    const known = group.appliedThere.get(message.to) ?? 0;
+    const { index: known = 0, revision = 0 } = group.appliedThere.get(message.to) ?? {};
     const applied = this.#tried.get(key) === known ? 0 : known;
     this.#tried.set(key, applied);
-    const there = { index: applied, revision: group.revisionKnownAt(applied) };
+    const there = { index: applied, revision: group.revisionKnownAt(applied, revision) };
     const chunks = this.#chunksOf(group.id, message, there, (size) => {
       progress.bytes += size;
     });

@@ -103,6 +103,8 @@ interface Begun {
   readonly hasUnsavedCopies: boolean;
   readonly configuration: AnyGroup['replica']['configuration'];
   tailBytes: number;
+  /** Resolves with whether the entries up to its index have become durable. A leader's state is ahead of them. */
+  readonly isDurable: Promise<boolean>;
   /** Whether a later one has ended it. */
   isReplaced: boolean;
   /** Whether the memory was not full at some time since the snapshot began. */
@@ -553,7 +555,7 @@ export class Snapshotter {
 
   #begin(group: AnyGroup, level: number, opened: Begun['opened']): Begun {
     const { tailBytes, installedCount, dataLevel, hasUnsavedCopies } = group;
-    const { configuration } = group.replica;
+    const configuration = group.replica.configurationAt(group.appliedIndex);
     const beganMs = this.#clock.monotonicMs();
     const cut = group.cut(level);
     // From now on, collects the level of the entries after this snapshot.
@@ -570,6 +572,7 @@ export class Snapshotter {
       level,
       beganMs,
       ...then,
+      isDurable: new Promise((resolve) => group.whenDurable(resolve)),
       isReplaced: false,
       hadRoom: false,
       opened,
@@ -594,7 +597,7 @@ export class Snapshotter {
     let writer: SnapshotWriter | undefined;
     let isDone = false;
     try {
-      if (group.isRemoved) return;
+      if (group.isRemoved || !(await begun.isDurable)) return;
       const { index, term } = cut;
       writer = await this.#storage.snapshots.begin(
         { group: group.id, index, term },

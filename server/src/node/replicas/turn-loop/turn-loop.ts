@@ -13,6 +13,7 @@ import type { AnyGroup, Groups } from '../raft-groups/groups.ts';
 import type { PartitionGroup } from '../raft-groups/partition-group.ts';
 import type { Payloads } from '../raft-groups/payloads.ts';
 import type { TurnBatch } from '../raft-groups/replica.ts';
+import type { Rewinder } from '../recovery/rewinder.ts';
 import type { Repairer } from '../repair/repairer.ts';
 import type { SnapshotInstaller } from '../snapshots/snapshot-installer.ts';
 import type { Snapshotter } from '../snapshots/snapshotter.ts';
@@ -81,6 +82,7 @@ interface LoopParts {
   readonly eraser: Eraser;
   readonly spiller: Spiller;
   readonly repairer: Repairer;
+  readonly rewinder: Rewinder;
   readonly compactor: MemoryCompactor;
 }
 
@@ -306,6 +308,7 @@ export class TurnLoop {
     if (this.#done - this.#doneAtTick >= tickWorkMax) this.#tickIn(0, nowMs);
     // A few large entries can fill the disk before the next tick.
     if (this.#drained === undefined) {
+      this.#parts.rewinder.tick(nowMs);
       this.#parts.repairer.tick(nowMs);
       this.#parts.eraser.tick(nowMs);
       this.#parts.spiller.tick(nowMs, this.stats.bytes);
@@ -364,9 +367,9 @@ export class TurnLoop {
   /** Collects each replica's Ready, sends its messages, and appends all writes to the log as one batch. */
   #append(): void {
     const batch: TurnBatch = { writes: [], pending: [] };
-    for (const group of this.#active) {
+    for (const group of this.#active) if (!group.replica.isAlone) this.#commits.poll(group);
+    for (const group of this.#wantsAppend() ? this.#active : []) {
       const { replica } = group;
-      if (!replica.isAlone) this.#commits.poll(group);
       if (!replica.hasWork) continue;
       replica.collect(batch);
       group.settleRole(this.#slice.nowMs);
@@ -379,6 +382,17 @@ export class TurnLoop {
     // Use the buffer again only if the batch contained every proposal. Proposals from outside a
     // turn may still wait for the next batch.
     this.#parts.payloads.copied();
+  }
+
+  /**
+   * While the disk syncs, a new entry could only wait in the log. So it stays open for the calls that arrive meanwhile,
+   * unless another write is waiting: the next sync would then begin without it.
+   */
+  #wantsAppend(): boolean {
+    const canWait = this.#writingSinceMs.size === 1;
+    for (const { replica } of this.#active)
+      if (replica.hasWork && !(canWait && replica.onlyHasOpenEntry)) return true;
+    return false;
   }
 
   #give({ writes, pending }: TurnBatch): void {
@@ -408,10 +422,9 @@ export class TurnLoop {
 
   /** Whether there is work for another turn, even without a new message. */
   #hasWork(): boolean {
-    if (this.#parts.routers.wantsDelivery) return true;
+    if (this.#parts.routers.wantsDelivery || this.#wantsAppend()) return true;
     for (const group of this.#active)
-      if (group.touched || group.hasCommitted || group.replica.hasWork || this.#mayDrain(group))
-        return true;
+      if (group.touched || group.hasCommitted || this.#mayDrain(group)) return true;
     return false;
   }
 

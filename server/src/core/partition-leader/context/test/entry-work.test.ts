@@ -6,7 +6,12 @@ import type { Change } from '../../../../schema/gen/coordination.ts';
 import type { ClaimKey, ClaimOptions, Settlement } from '../../../../schema/gen/log.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
 import { plainDefinition } from '../../../partition/grid/definition.ts';
-import { attemptOf, completing, partOf, putting } from '../../../partition/test/testing-changes.ts';
+import {
+  attemptOf,
+  completing,
+  preparing,
+  putting,
+} from '../../../partition/test/testing-changes.ts';
 import {
   any,
   applyDirectly,
@@ -25,6 +30,7 @@ import {
   testSpace,
   transaction,
   withSession,
+  write,
 } from '../../test/testing-bed.ts';
 
 const jobs = template('job', any);
@@ -97,12 +103,7 @@ test('the outcomes of transactions with large tuples use several entries [10.15]
   const from = 2 as PartitionId;
   const outboxMessages = keys.map((key, at) => {
     const attempt = attemptOf(from, at);
-    applyDirectly(group, {
-      kind: 'prepare',
-      attempt,
-      age: 1,
-      part: partOf(group.state, [completing(key)]),
-    });
+    applyDirectly(group, preparing(group.state, attempt, completing(key)));
     return { number: at + 1, space: testSpace, tuples: [], resolution: { attempt, commits: true } };
   });
   group.receiveLeader({ kind: 'deliver', from, outboxMessages });
@@ -147,7 +148,8 @@ test('the end of a session does not read all its tuples from files for a waiting
 test('a large tuple answers waiting reads in several turns', (t) => {
   const group = newGroup(1, limits);
   for (let call = 1; call <= 10; call += 1) group.receive(1, read(call, jobs));
-  put(group, job);
+  group.receive(1, write(group, undefined, job));
+  group.commit();
   t.is(group.take('found').length, 4);
   while (group.leader?.hasSlices) group.leader.flush();
   t.is(group.take('found').length, 6);

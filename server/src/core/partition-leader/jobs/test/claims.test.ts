@@ -501,7 +501,7 @@ test('a count finds the jobs of an ended session, although they return in severa
     put(group, newTuple('job', n));
     claim(group, session, n);
   }
-  group.leader?.logCommand({ kind: 'end', session }, () => undefined);
+  group.leader?.logCommand({ kind: 'end', session });
   group.commit(1);
   t.is(group.state.tuples.counts().claimed, 2);
   const states = ['ready', 'claimed', 'delayed'] as const;

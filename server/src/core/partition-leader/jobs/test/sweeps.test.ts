@@ -71,7 +71,7 @@ for (const states of [namesTupleState, ['ready', 'claimed'] as const])
       const { group, session } = withClaims(older);
       claim(group, session, 9);
       put(group, newTuple('job', 9));
-      group.leader?.logCommand({ kind: 'end', session }, () => undefined);
+      group.leader?.logCommand({ kind: 'end', session });
       deleteJobs(group, states);
       t.is(tuplesAtAnswer(group), older);
     }
@@ -84,17 +84,14 @@ test('a delete also waits for a returning job that has appeared while it lasted 
   group.receive(1, write(group, undefined, newTuple('job', 9)));
   deleteJobs(group, namesTupleState);
   group.leader?.flush();
-  group.leader?.logCommand({ kind: 'end', session }, () => undefined);
+  group.leader?.logCommand({ kind: 'end', session });
   t.is(tuplesAtAnswer(group), 1);
 });
 
 /** Logs an entry that makes a job too large for a batch of 10,000. */
 function grow(group: TestingPartition, tuple: TupleId, key: number): void {
   const command = committing(group.state, putting(newTuple('job', key, new Uint8Array(10_000))));
-  group.leader?.logCommand(
-    { ...command, part: { ...command.part, locked: [tuple] } },
-    () => undefined,
-  );
+  group.leader?.logCommand({ ...command, part: { ...command.part, locked: [tuple] } });
 }
 
 /** Each job has a unique key, and a batch has room for the work of one large job. */
@@ -104,7 +101,7 @@ function keyedGroup(): TestingPartition {
   return group;
 }
 
-test('a delete uses additional entries for jobs that have grown since it logged its entry [5.29, 10.15]', (t) => {
+test('a delete uses a command for each large job [5.29, 10.15]', (t) => {
   const group = keyedGroup();
   const ids = put(group, ...[1, 2, 3].map((number) => newTuple('job', number)));
   for (const [at, tuple] of ids.slice(0, 2).entries()) grow(group, tuple, at + 1);
@@ -113,16 +110,6 @@ test('a delete uses additional entries for jobs that have grown since it logged 
   group.onApplied = ({ kind }) => kind === 'change-jobs' && left.add(group.state.tuples.count);
   t.is(tuplesAtAnswer(group), 0);
   t.deepEqual([...left], [2, 1, 0]);
-});
-
-test('a delete also waits for a new job that its last entry did not reach [5.29]', (t) => {
-  const group = keyedGroup();
-  const [first = 0] = put(group, newTuple('job', 1));
-  group.receive(1, write(group, undefined, newTuple('job', 2), newTuple('job', 3)));
-  deleteJobs(group, ['ready']);
-  group.leader?.flush();
-  grow(group, (first + 1) as TupleId, 2);
-  t.is(tuplesAtAnswer(group), 0);
 });
 
 test('B1: a first round waits until the results in the outbox have arrived [5.29]', (t) => {

@@ -4,7 +4,7 @@ import type { Key } from './queue.ts';
 
 /**
  * `delayed`: delayed or waiting, so that no take can get it, but it keeps its turn in an ordered key. `reserved`:
- * offered to a take, or named by an entry in flight. `running`: handed over or claimed.
+ * kept for a take. `running`: handed over or claimed.
  * `absent`: not in a queue.
  */
 const statuses = ['absent', 'ready', 'delayed', 'reserved', 'running'] as const;

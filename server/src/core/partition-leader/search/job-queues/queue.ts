@@ -79,7 +79,7 @@ export interface QueueHost {
   readonly columns: JobColumns;
   /** Whether a job continues after a wait. */
   isResuming(row: Row): boolean;
-  /** The timestamp of an entry that is proposed now. */
+  /** The timestamp of a command that is applied now. */
   timestampMs(): number;
   /** Calls `refresh` for this key at a time when its rate limit has room again. */
   refreshAt(queue: Queue, hash: number, timeMs: number): void;

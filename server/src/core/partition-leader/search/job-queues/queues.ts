@@ -126,13 +126,6 @@ export class Queues implements RowObserver {
     );
   }
 
-  /** Whether the definition of a new tuple's tag can keep it from a take. */
-  mayHoldBack(space: SpaceId, tuple: Uint8Array): boolean {
-    const queue =
-      this.#byTag.hasSpace(space) && this.#byTag.ofTuple(space, tuple, offsets.scan(tuple));
-    return !!queue && (holdsBack(queue.definition) || !queue.isBuilt);
-  }
-
   /** Returns a predicate: whether a new tuple must wait for an older one of its ordered key. Call it in write order. */
   orderOfNew(space: SpaceId): (tuple: Uint8Array) => boolean {
     const seen = new Set<string>();
@@ -314,6 +307,18 @@ export class Queues implements RowObserver {
     queue?.handed.delete(tuples.idOf(row));
     if (queue === undefined) this.#columns.forget(row);
     else this.#move(queue, row, 'absent');
+  }
+
+  /** Runs a command that takes these tuples. They are reserved meanwhile: that tells a take from a deletion. */
+  taking<T>(tuples: readonly TupleId[], apply: () => T): T {
+    for (const tuple of tuples) {
+      const row = this.#context.state.tuples.rowOf(tuple);
+      if (row !== noRow && this.#columns.status(row) === 'ready')
+        this.#columns.key(row)?.queue.move(row, 'reserved');
+    }
+    const result = apply();
+    for (const tuple of tuples) this.lockChanged(tuple);
+    return result;
   }
 
   /** Call it when a take has locked or unlocked a tuple. */

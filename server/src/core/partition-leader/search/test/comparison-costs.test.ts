@@ -12,9 +12,16 @@ import { limits, type StateLimits } from '../../../../base/limits.ts';
 import type { ToLeader } from '../../../../schema/gen/coordination.ts';
 import { ComparisonMeter } from '../../../partition/store/comparison-meter.ts';
 import { comparedBytes } from '../../../partition/store/test/testing-meter.ts';
-import { incrementing, putting, writing } from '../../../partition/test/testing-changes.ts';
+import {
+  attemptOf,
+  incrementing,
+  preparing,
+  putting,
+  writing,
+} from '../../../partition/test/testing-changes.ts';
 import {
   any,
+  applyDirectly,
   define,
   handed,
   mutate,
@@ -32,7 +39,6 @@ import {
   transaction,
   union,
   withSession,
-  write,
 } from '../../test/testing-bed.ts';
 
 /** A tuple with 20,000 values in nested lists. */
@@ -124,6 +130,7 @@ test('a take that finds nothing after a long search waits, and gets the next mat
   const session = withSession(group);
   group.receive(3, take(group, operation(session, 1), costly('y')));
   group.receive(3, take(group, operation(session, 2), union([['none']]), { waitEnded: true }));
+  group.gate.advance(group.state.revision);
   t.is(group.take('nothing').length, 1, 'other calls are answered meanwhile');
   // The first 19 tuples match, so take them away.
   highestCost(group);
@@ -322,11 +329,17 @@ test('reads of many tuples that continue together are answered a few per turn [2
   const kinds = [{}, { transaction: afterConflict }];
   for (const kind of kinds) {
     const group = newGroup();
-    // All reads wait for this entry.
-    group.receive(3, write(group, undefined, ...tuples));
+    put(group, ...tuples);
+    // All reads wait for this intent.
+    const attempt = attemptOf(2);
+    applyDirectly(group, preparing(group.state, attempt, writing(newTuple('row', -1))));
     for (let call = 1; call <= 100; call += 1)
       group.receive(3, read(call, rows, { query: query(rows, { max: 1_000 }), ...kind }));
     const answered: number[] = [];
+    const outboxMessages = [
+      { number: 1, space: testSpace, tuples: [], resolution: { attempt, commits: false } },
+    ];
+    group.receiveLeader({ kind: 'deliver', from: attempt.home, outboxMessages });
     do {
       group.commit(1);
       answered.push(group.take('found').length);

@@ -344,7 +344,7 @@ test('a sorted search is exact at its end, while tuples change and indexes lag [
           const next = newTuple('row', ...fields());
           if (prng.chance(1, 2)) {
             const change = incrementing(all, 1, prng.between(-300, 300), tuple);
-            group.leader?.logCommand(committing(group.state, change), () => undefined);
+            group.leader?.logCommand(committing(group.state, change));
           } else {
             group.receive(1, mutate(group, undefined, deletion(tuple)));
             group.receive(

@@ -81,7 +81,7 @@ class Model {
   readonly #session;
   readonly #rates: Pick<Definition, 'total' | 'perKey'>;
   readonly #waiting = new Map<number, Query>();
-  readonly #takes: { readonly key: number; readonly atMs: number }[] = [];
+  #takes: { readonly key: number; readonly atMs: number; readonly revision: number }[] = [];
   #definition = plainDefinition(['job']);
   #calls = 0;
 
@@ -174,7 +174,7 @@ class Model {
     const { appliedIndex, timestampMs } = this.#group.state;
     for (const { id, key, state, revision } of jobs) {
       if (state !== 'claimed' || revision !== appliedIndex) continue;
-      this.#takes.push({ key, atMs: timestampMs });
+      this.#takes.push({ key, atMs: timestampMs, revision });
       if (!this.#hasRoom(jobs, key, 0))
         this.violation ??= `job ${id} has exceeded a limit with ${command.kind}`;
     }
@@ -288,6 +288,8 @@ class Model {
 
   #elect(): void {
     this.#group.elect(this.#random.below(3));
+    // The new leader's first command has the revision of the first one that was lost.
+    this.#takes = this.#takes.filter(({ revision }) => revision < this.#group.state.revision);
     this.#waiting.clear();
   }
 
@@ -411,7 +413,7 @@ function withTwoSpaces(): { group: TestingPartition; space: SpaceId } {
   const jobs = (length: number) =>
     Array.from({ length }, (_, key) => newTuple('job', key, Number(key === length - 1)));
   put(group, ...jobs(900));
-  const plain = { operation: undefined, handOvers: [] };
+  const plain = { operation: undefined };
   applyDirectly(group, { kind: 'write', space, tuples: jobs(10), ...plain });
   define(group, 'job', { isOrdered: true });
   const key = fieldPaths.slice(1, 2);

@@ -19,7 +19,6 @@ import {
 import type { StateLimits } from '../../../../base/limits.ts';
 import type { Read } from '../../../../schema/gen/coordination.ts';
 import type { NewTuple } from '../../../../schema/gen/log.ts';
-import { levels } from '../../../../schema/levels.ts';
 import { comparedBytes } from '../../../partition/store/test/testing-meter.ts';
 import { incrementing } from '../../../partition/test/testing-changes.ts';
 import {
@@ -93,6 +92,7 @@ class Schedule {
     this.group = newGroup(1, limits);
     this.#session = withSession(this.group);
     this.#templates = Array.from({ length: 5 }, () => this.#template());
+    this.group.onApplying = () => this.#check(true);
   }
 
   step(): void {
@@ -176,15 +176,7 @@ class Schedule {
     group.receiveLeader({ kind: 'deliver-end', session: this.#session, home: group.partition });
     this.#sessions += 1;
     const session = idIn(9 as PartitionId, this.#sessions) as SessionId;
-    const index = group.state.appliedIndex + group.pending.length + 1;
-    group.pending.push({
-      index: index as never,
-      entry: {
-        level: levels.levelMax,
-        timestampMs: group.timestampMs,
-        command: { kind: 'know', session },
-      },
-    });
+    group.leader?.logCommand({ kind: 'know', session });
     this.#session = session;
   }
 
@@ -207,6 +199,7 @@ class Schedule {
   }
 
   #check(isLate: boolean): void {
+    this.group.gate.advance(this.group.state.revision);
     for (const { message } of this.group.said.splice(0)) {
       const asked = this.#asked.get(message.call);
       if (asked === undefined) continue;
@@ -372,7 +365,7 @@ test('a backlog of searches does not delay the search of another space', (t) => 
   const tuples = Array.from({ length: 50 }, (_, value) => newTuple('job', value + 1));
   const space = (testSpace + 1) as SpaceId;
   put(group, ...tuples);
-  const plain = { operation: undefined, handOvers: [] };
+  const plain = { operation: undefined };
   applyDirectly(group, { kind: 'write', space, tuples, ...plain });
   for (let call = 1; call < 100; call += 1) count(group, call, upTo(0));
   group.receive(3, { kind: 'count', call: 100, space, template: upTo(0), states: ['ready'] });
@@ -387,7 +380,7 @@ test('a search gets half of the slices, however many slow searches another space
   const tuples = Array.from({ length: 500 }, (_, value) => newTuple('job', value + 1));
   const space = (testSpace + 1) as SpaceId;
   put(group, ...tuples);
-  const plain = { operation: undefined, handOvers: [] };
+  const plain = { operation: undefined };
   applyDirectly(group, { kind: 'write', space, tuples: tuples.slice(0, 50), ...plain });
   for (let call = 1; call < 20; call += 1) count(group, call, upTo(0));
   group.receive(3, { kind: 'count', call: 100, space, template: upTo(0), states: ['ready'] });

@@ -64,7 +64,7 @@ test('S1: a waiting take costs no entry, and its hand-over also records the sess
   t.deepEqual(entries, []);
   t.is(other.leader?.stats().waiters, 2);
   put(other, newTuple('job', 1), newTuple('job', 2));
-  t.deepEqual(entries, ['write'], 'the entry hands over the first tuple');
+  t.deepEqual(entries, ['write', 'hand']);
   t.is(handed(other.take('result')[0]).length, 1);
   const [offer] = other.take('offer');
   t.is(offer?.operation.opens, undefined);
@@ -78,7 +78,7 @@ test('S1: a waiting take costs no entry, and its hand-over also records the sess
     offer: offer?.offer ?? 0,
   });
   other.settle();
-  t.deepEqual(entries, ['write', 'hand']);
+  t.deepEqual(entries, ['write', 'hand', 'hand']);
   t.like(other.state.tuples.counts(), { ready: 0, handed: 2 });
   t.is(other.state.sessions.state(session), 'known');
   // The next leader finds the session in the log.
@@ -411,7 +411,7 @@ test('S1: once the session is known, parked requests continue in order as the pi
   t.is(other.leader?.stats().parked, 0);
   t.deepEqual(
     [other.kinds(), other.leader?.stats().waiters],
-    [['result', 'result', 'result', 'empty', 'result', 'result'], 0],
+    [['result', 'result', 'result', 'result', 'result', 'empty'], 0],
     'the take was withdrawn in its turn',
   );
 });
@@ -460,7 +460,7 @@ test('S2: the home ends a session when its lease is over, and not earlier', (t) 
   home.pass(1);
   t.deepEqual(
     home.proposed.map(({ kind }) => kind),
-    ['end'],
+    ['end', 'forget-session'],
   );
 });
 
@@ -497,6 +497,8 @@ test('S2: a keep-alive is confirmed, or rejected if the end of the session is in
   home.holdsConfirmations = false;
   home.pass(10_100);
   home.receive(98, { kind: 'keep-session', call: 3, session });
+  t.deepEqual(home.kinds(), [], 'the next leader may not have the end');
+  home.commit();
   t.deepEqual(
     home.take('stop').map(({ call }) => call),
     [3],
@@ -562,7 +564,7 @@ test('S2: an end that is already applied is confirmed again without an entry', (
   other.settle();
   other.receiveLeader(message);
   t.is(other.pending.length, 0);
-  t.is(other.between.length, 2);
+  t.is(other.between.length, 3);
 });
 
 test('E4: the end of a session removes its waiters and frees its offered tuples', (t) => {
@@ -602,26 +604,20 @@ test('E4: the tuples of a large session are given back in several entries, also 
   group.receive(1, take(group, operation(other, 1), job));
   group.receiveLeader({ kind: 'deliver-end', session, home: 9 as PartitionId });
   group.kinds();
-  group.between.length = 0;
-  group.commit(1);
   t.is(group.state.sessions.state(session), 'ended');
+  t.like(group.state.tuples.counts(), { ready: 1_000, handed: 2_000 });
+  group.commit();
   t.deepEqual(
     group.between.map(({ message }) => message.kind),
     ['end-applied'],
   );
-  t.like(group.state.tuples.counts(), { ready: 1_000, handed: 2_000 });
   // Waiting calls get the available tuples, and the ended session gets nothing more.
   t.deepEqual(group.proposed.map(({ kind }) => kind).sort(), ['give-back', 'hand']);
-  group.receive(1, take(group, operation(session, 9), job));
-  t.deepEqual(group.kinds(), ['stop']);
   group.elect();
   t.is(group.state.returns.count, 2_000);
+  group.receive(1, take(group, operation(session, 9), job));
+  t.deepEqual(group.kinds(), ['stop']);
   group.pass(10);
-  t.deepEqual(
-    group.proposed.map(({ kind }) => kind),
-    ['give-back'],
-  );
-  group.commit(1);
   t.like(group.state.tuples.counts(), { ready: 2_000, handed: 1_000 });
   group.settle();
   t.like(group.state.tuples.counts(), { ready: 3_000, handed: 0 });

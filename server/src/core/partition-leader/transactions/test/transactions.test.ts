@@ -182,7 +182,7 @@ test('T4: a get, a take and a put wait for an intent [15.1]', (t) => {
   commit(there, 20, part(there, [incrementing(template('account', 'a', any), 2, 5)]));
   t.deepEqual(there.kinds(), []);
   deliverBetween(here, there);
-  t.deepEqual(found(there), [1]);
+  t.deepEqual(found(there), [6]);
   t.deepEqual(answers(there), ['20 committed'], 'the take does not get the old contents');
   t.deepEqual(balances(there), [6]);
 });
@@ -1088,7 +1088,7 @@ test('a commit that has read too many keys is rejected before its checks are col
   here.onApplied = (command) => applied.push(command);
   commit(here, 1, part(here, [setting(1)], ...checks));
   t.deepEqual(answers(here), ['1 REQUEST_TOO_LARGE']);
-  t.like(applied, [{ kind: 'commit', part: { checks: undefined } }]);
+  t.like(applied, [{ kind: 'commit', effects: [], veto: { cause: 'too-much-work' } }]);
 });
 
 /** Twenty transactions wait for a job, and one is written. */

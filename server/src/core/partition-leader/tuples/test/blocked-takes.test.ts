@@ -1,7 +1,6 @@
 import test from 'ava';
 import type { TupleId } from '../../../../base/ids.ts';
 import { rowBytes } from '../../search/comparison-costs.ts';
-import type { Queues } from '../../search/job-queues/queues.ts';
 import {
   any,
   newGroup,
@@ -14,7 +13,6 @@ import {
   template,
   withSession,
 } from '../../test/testing-bed.ts';
-import { Locks } from '../../wait-queue/locks.ts';
 import { ParkedCalls } from '../../wait-queue/parked-calls.ts';
 
 const job = template('job', any);
@@ -87,28 +85,13 @@ test('if many takes search again, each turn has a limit', (t) => {
   t.is(group.leader?.stats().blocked, many);
 });
 
-test('calls that wait for a tuple with several changes in flight are woken once', (t) => {
-  const parked = new ParkedCalls();
-  const locks = new Locks({ freed: [], parked, queues: {} as Queues });
-  const tuple = 1 as TupleId;
-  for (let count = 0; count < 3; count += 1) locks.enterChange(tuple);
-  parked.park(tuple, () => undefined);
-  const awake = [1, 2, 3].map(() => {
-    locks.changed(tuple);
-    locks.leaveChange(tuple);
-    return parked.late.size;
-  });
-  t.deepEqual(awake, [0, 0, 1]);
-});
-
 test('any number of calls can wait for one tuple', (t) => {
   const parked = new ParkedCalls();
-  const locks = new Locks({ freed: [], parked, queues: {} as Queues });
   const tuple = 1 as TupleId;
   // More than the stack of a test thread can hold as arguments. A server's stack is smaller.
   const all = Array.from({ length: 600_000 }, () => (): void => undefined);
   for (const blocked of all) parked.park(tuple, blocked);
-  locks.changed(tuple);
+  parked.unpark(tuple);
   t.is(parked.late.size, all.length);
   t.is(parked.count, 0);
 });

@@ -73,7 +73,7 @@ test('a tuple that wakes very many reads answers them in slices, each with that 
   for (let call = 1; call <= 20; call += 1) group.receive(2, read(call, job));
   group.receive(1, take(group, operation(session, 1), job));
   group.receive(3, write(group, undefined, newTuple('job', 1)));
-  group.commit();
+  group.settle();
   t.true(group.leader?.hasSlices);
   const found = group.take('found').map(({ call }) => call);
   t.true(found.length < 10);
@@ -90,13 +90,13 @@ test('a tuple that wakes very many reads answers them in slices, each with that 
   t.deepEqual(group.take('nothing'), []);
 });
 
-test('a read of two tuples sees both, even if one is taken in the same turn', (t) => {
+test('a read of two tuples sees both, even if one is taken before they are durable', (t) => {
   const group = newGroup();
   const session = withSession(group);
   group.receive(2, read(1, job, { query: query(job, { max: 2, min: 2 }) }));
   group.receive(3, write(group, undefined, newTuple('job', 1), newTuple('job', 2)));
+  group.leader?.flush();
   group.receive(1, take(group, operation(session, 1), template('job', 1)));
-  group.commit(1);
   group.settle();
   t.is(group.take('found')[0]?.tuples.length, 2);
 });

@@ -50,23 +50,12 @@ function groupWith(wanted: Template, more: Parameters<typeof read>[2] = {}): Tes
 /** Applies a write, but does not end the turn, so no skipped read has searched yet. */
 function apply(group: TestingPartition, ...tuples: readonly NewTuple[]): void {
   group.receive(3, write(group, undefined, ...tuples));
-  applyPending(group);
-}
-
-function applyPending(group: TestingPartition): void {
-  for (let next = group.pending.shift(); next !== undefined; next = group.pending.shift()) {
-    const { index, entry, settle } = next;
-    group.state.tuples.comparisons.beginWork(group.state.limits.comparedBytesMax);
-    const outcome = group.state.apply(index, entry);
-    group.leader?.applied(index, { command: entry.command, settle }, outcome);
-  }
 }
 
 /** Takes this many matches in one entry, and does not end the turn. */
 function takeNow(group: TestingPartition, wanted: Template, count = 1): void {
   const all = query(wanted, { min: count, max: count });
   group.receive(1, take(group, operation(session, 1), wanted, { query: all }));
-  applyPending(group);
   assert(group.state.tuples.counts().handed === count, 'the take gets its tuples');
 }
 
@@ -82,6 +71,8 @@ test('a read gets the last tuple of a large write, although a take gets it at on
     const group = groupWith(done, { query: query(done, { max }) });
     group.receive(1, take(group, operation(session, 1), done));
     apply(group, ...readings, marker);
+    // The take is served before the next message.
+    group.receive(4, { kind: 'cancel-read', call: 1 });
     t.is(group.state.tuples.counts().handed, 1);
     t.deepEqual(found(group), [['done', 1]]);
     t.is(group.leader?.stats().waiters, alarms);
@@ -104,7 +95,6 @@ test('a read gets its tuple, although a transaction removes the whole write [3.2
     deleting('done', 1),
   ];
   group.receive(1, mutate(group, operation(session, 1), transaction(...changes)));
-  applyPending(group);
   t.is(group.state.tuples.count, 0);
   t.deepEqual(found(group), [['done', 1]]);
 });
@@ -115,7 +105,6 @@ test('a read gets a tuple that is replaced at once [3.27]', (t) => {
   apply(group, ...readings, newTuple('state', 1, 'open'));
   const change = transaction(putting(newTuple('state', 1, 'closed')));
   group.receive(1, mutate(group, operation(session, 1), change));
-  applyPending(group);
   t.deepEqual(found(group), [['state', 1, 'open']]);
 });
 

@@ -9,7 +9,7 @@ import {
 } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
-import type { LogIndex, SpaceId, TupleId } from '../../../../base/ids.ts';
+import type { SpaceId, TupleId } from '../../../../base/ids.ts';
 import type { Query } from '../../../../schema/gen/coordination.ts';
 import type { Command, Definition } from '../../../../schema/gen/log.ts';
 import { noLimit, plainDefinition } from '../../../partition/grid/definition.ts';
@@ -166,10 +166,8 @@ class Trial {
 
   /** Applies one entry, and runs one turn. */
   #apply(command: Command): void {
-    const { pending, state, map, timestampMs } = this.#group;
-    const index = (state.appliedIndex + 1) as LogIndex;
-    pending.push({ index, entry: { level: map.level, timestampMs, command } });
-    this.#group.commit(1);
+    this.#group.leader?.logCommand(command);
+    this.#group.commit();
   }
 
   #write(): Command {
@@ -181,7 +179,6 @@ class Trial {
       operation: undefined,
       space: testSpace,
       tuples: [tuple],
-      handOvers: [],
     };
   }
 
@@ -248,7 +245,7 @@ test('a long take ends although another space uses its template between its turn
   for (const each of [testSpace, space])
     applyDirectly(group, { kind: 'define', space: each, definition, isPreparation: false });
   const tuples = [newTuple('other')];
-  applyDirectly(group, { kind: 'write', operation: undefined, space, tuples, handOvers: [] });
+  applyDirectly(group, { kind: 'write', operation: undefined, space, tuples });
   put(group, ...Array.from({ length: 50 }, () => newTuple('note', 0, 0, 0)));
   const [note] = put(group, newTuple('note', 0, 0, 1));
   const both = union([jobs, ['note', any, any, range(1, 2)]]);

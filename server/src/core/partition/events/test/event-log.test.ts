@@ -135,7 +135,6 @@ test('memory blocks are freed when all their events are cut', (t) => {
         operation: undefined,
         space: home,
         tuples: [tuple('y'.repeat(300))],
-        handOvers: [],
       },
     });
   }

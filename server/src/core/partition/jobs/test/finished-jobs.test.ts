@@ -33,7 +33,7 @@ function write(driver: Driver, afterMs = 0): TupleId {
     bytes: encodeTuple(['job', 'x'.repeat(200)]),
     leaseMs: undefined,
   };
-  const command = { operation: undefined, space: home, handOvers: [] };
+  const command = { operation: undefined, space: home };
   driver.do({ kind: 'write', ...command, tuples: [tuple] }, afterMs);
   return idIn(1 as PartitionId, driver.state.tupleCounter) as TupleId;
 }

@@ -29,7 +29,6 @@ function write(d: Driver, operation: Operation, afterMs = 0) {
       operation,
       space: home,
       tuples: [tuple('a')],
-      handOvers: [],
     },
     afterMs,
   );
@@ -158,7 +157,6 @@ test('a merge keeps the results that the child has kept after an outage [4.16]',
     operation: request(1),
     space: home,
     tuples: [tuple('a', undefined, slot)],
-    handOvers: [],
   });
   child.do({ kind: 'lead' }, 2 * requestResultMs);
   parent.do(close(child), 2 * requestResultMs);
@@ -188,7 +186,7 @@ test('a merge does not keep old results because both partitions have a newer one
   const child = split(parent);
   write(parent, request(2));
   const tuples = [tuple('a', undefined, slot)];
-  child.do({ kind: 'write', operation: request(2), space: home, tuples, handOvers: [] }, 100);
+  child.do({ kind: 'write', operation: request(2), space: home, tuples }, 100);
   parent.do(close(child), 100);
   parent.do({ kind: 'expire', tuples: [] }, requestResultMs / 2);
   t.is(resultIn(parent.state, request(1)), undefined);

@@ -181,7 +181,7 @@ test('a job of a restored space is still cancelled [5.26]', (t) => {
 test('a trace survives a restore and counts towards quotas [5.30]', (t) => {
   const before = new Driver();
   const trace = `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01`;
-  const write = { kind: 'write', operation: undefined, handOvers: [] } as const;
+  const write = { kind: 'write', operation: undefined } as const;
   before.do({ ...write, space: home, tuples: [{ ...tuple('job'), trace }] });
   const d = restored(chunksOf(before.state));
   const row = d.state.tuples.rowOf(idIn(1 as PartitionId, 1) as TupleId);
@@ -196,7 +196,7 @@ test('while 50,000 tuples have a trace, new ones get none [5.30]', (t) => {
   // The driver would verify all tuples after each entry.
   d.state.verify = () => {};
   const traced = { ...tuple('job'), trace: `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01` };
-  const write = { kind: 'write', operation: undefined, handOvers: [] } as const;
+  const write = { kind: 'write', operation: undefined } as const;
   const tuples = Array.from({ length: 1_000 }, () => traced);
   for (let count = 0; count < 51; count += 1) d.do({ ...write, space: home, tuples });
   t.is(d.state.keptIn(home).tuples, 51_000);

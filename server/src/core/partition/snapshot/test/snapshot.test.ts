@@ -77,7 +77,6 @@ function full(): Driver {
     operation: { kind: 'request', requestId: 'bb', space: home },
     space: home,
     tuples: [tuple('x')],
-    handOvers: [],
   });
   d.delete(d.write('gone'), { kind: 'request', requestId: 'cc', space: home });
   d.write('y', { space: 2, slot: 9 });
@@ -89,7 +88,7 @@ function full(): Driver {
   d.end(third);
   const changes = [taking(d.write('prepared', { space: 3 }))];
   d.do({
-    kind: 'prepare',
+    kind: 'old-prepare',
     attempt: attemptOf(2),
     age: 1,
     part: partOf(d.state, changes, {}, 3 as SpaceId),

@@ -63,7 +63,7 @@ test('a child with many tuples, or with a take that lacks its receipt, cannot cl
   t.deepEqual([awaitsReceipts(young.state), isSmall(young.state)], [false, true]);
   const tuples = Array.from({ length: 1_000 }, () => tuple('many', undefined, slot));
   for (let batch = 0; batch < 5; batch += 1)
-    young.do({ kind: 'write', operation: undefined, space: home, tuples, handOvers: [] });
+    young.do({ kind: 'write', operation: undefined, space: home, tuples });
   t.false(isSmall(young.state));
 });
 
@@ -117,7 +117,7 @@ test('thousands of tuples can return to the rows that they had before their spli
   const texts = Array.from({ length: 3_000 }, (_, at) => `${at}`);
   for (let from = 0; from < texts.length; from += 1_000) {
     const tuples = texts.slice(from, from + 1_000).map((text) => tuple(text, undefined, slot));
-    parent.do({ kind: 'write', operation: undefined, space: home, tuples, handOvers: [] });
+    parent.do({ kind: 'write', operation: undefined, space: home, tuples });
   }
   parent.write('stays');
   for (const _ of ['reverses the free rows', 'restores them'])
@@ -210,7 +210,7 @@ test('a cron schedule becomes due if it merges into a parent whose clock was set
     bytes: encodeTuple([scheduleTag, `name-${at}`, 1, when, 'UTC', ['report'], planned], limits),
     delayMs: 5_000,
   }));
-  young.do({ kind: 'write', operation: undefined, space: home, tuples, handOvers: [] });
+  young.do({ kind: 'write', operation: undefined, space: home, tuples });
   parent.timestampMs -= 400 * 86_400_000;
   parent.state.timestampMs = parent.timestampMs as TimestampMs;
   parent.do(close(young));
@@ -225,8 +225,7 @@ test('the parent repeats the results of its child [6.17]', (t) => {
   const { parent, young } = family();
   const operations = [op(away, 1), { kind: 'request', requestId: 'abcd', space: home }] as const;
   const tuples = [tuple('once', undefined, slot)];
-  for (const operation of operations)
-    young.do({ kind: 'write', operation, space: home, tuples, handOvers: [] });
+  for (const operation of operations) young.do({ kind: 'write', operation, space: home, tuples });
   parent.do(close(young));
   t.deepEqual(
     operations.map((operation) => resultIn(parent.state, operation)?.kind),

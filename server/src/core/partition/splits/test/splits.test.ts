@@ -2,7 +2,6 @@
 
 import test from 'ava';
 import { idIn, type LogIndex, type TupleId } from '../../../../base/ids.ts';
-import { storedOutcome } from '../../apply.ts';
 import { readNext } from '../../notify-listing.ts';
 import { SnapshotCut } from '../../snapshot/snapshot.ts';
 import { attemptOf, writing } from '../../test/testing-changes.ts';
@@ -18,6 +17,7 @@ import {
   tuple,
   waitRequest,
 } from '../../test/testing-driver.ts';
+import { storedOutcome } from '../../transactions/operations.ts';
 import {
   child,
   splitCommand as command,
@@ -56,7 +56,7 @@ test('a child knows the results of request ids [6.17]', (t) => {
   const parent = new Driver();
   const operation = { kind: 'request', requestId: 'abcd', space: home } as const;
   const tuples = [tuple('once', undefined, slot)];
-  parent.do({ kind: 'write', operation, space: home, tuples, handOvers: [] });
+  parent.do({ kind: 'write', operation, space: home, tuples });
   t.is(resultIn(split(parent).state, operation)?.kind, 'written');
 });
 

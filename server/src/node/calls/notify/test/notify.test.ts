@@ -52,7 +52,6 @@ class Bench {
         operation: undefined,
         space: 1 as SpaceId,
         tuples: Array.from({ length: count }, () => ({ slot, bytes, leaseMs: undefined })),
-        handOvers: [],
       },
     });
     if (this.isTelling) this.#observers.get(partition)?.();
@@ -87,6 +86,7 @@ class Bench {
       eventBytesMax: this.#eventBytesMax,
       hasReplica: () => true,
       stateOfPartition: (partition: PartitionId) => this.#state(partition),
+      durableRevision: (partition: PartitionId) => this.#state(partition).revision,
       onApplied: (partition: PartitionId, run: () => void) => {
         this.#observers.set(partition, run);
         return () => undefined;

@@ -2,6 +2,7 @@ import test from 'ava';
 import { HandClock } from '../../../../../test/router/bench.ts';
 import type { LogIndex, NodeId, PartitionId, SpaceId } from '../../../../base/ids.ts';
 import { limits } from '../../../../base/limits.ts';
+import { positionMax } from '../../../../core/partition/durable-reader.ts';
 import { placeOf } from '../../../../core/partition/events/event-codec.ts';
 import { Driver, home } from '../../../../core/partition/test/testing-driver.ts';
 import { beforeAllEvents } from '../../../../core/partition/test/testing-events.ts';
@@ -10,7 +11,6 @@ import type { EventPlace } from '../../../../schema/gen/results.ts';
 import { type EventHost, peerHandlers } from '../../requests/handlers.ts';
 import { PeerRpc } from '../../requests/peer-rpc.ts';
 import { ClusterEventReader, type EventsSources } from '../cluster-event-reader.ts';
-import { positionMax } from '../event-sources.ts';
 
 const p3 = 3 as PartitionId;
 const one = 1 as NodeId;
@@ -28,6 +28,7 @@ class Holder {
     eventBytesMax: limits.eventBytesMax,
     hasReplica: () => this.hasReplica,
     stateOfPartition: () => this.driver.state,
+    durableRevision: () => this.driver.state.revision,
     onApplied: (_partition, run) => {
       this.#observers.add(run);
       return () => void this.#observers.delete(run);

@@ -87,7 +87,7 @@ class Fixture {
       serving: (_partition, epoch) => this.serving.push(epoch),
       steppedDown: (_partition, epoch) => this.steppedDown.push(epoch),
     },
-    pipeline: { entries: 3, bytes: 1_000 },
+    pipeline: { commands: 3, bytes: 1_000 },
     inboxTotal: { bytes: 0 },
     hashesCuts: false,
   });
@@ -342,7 +342,7 @@ function threeReplicas(sent: FromLeader[] = []): Members<PartitionGroup> {
       serving: () => undefined,
       steppedDown: () => undefined,
     };
-    const pipeline = { entries: 100, bytes: 100_000 };
+    const pipeline = { commands: 100, bytes: 100_000 };
     const inboxTotal = { bytes: 0 };
     const parts = { replica, around, state, past, hooks, pipeline, inboxTotal };
     return new PartitionGroup({ ...parts, hashesCuts: false });

@@ -57,10 +57,10 @@ export class WordGroup extends Group<string> {
   protected readonly writeEntry = (writer: Writer, entry: GroupEntry<string>): void =>
     writer.raw(new TextEncoder().encode(`${entry.timestampMs} ${entry.command}`));
 
-  protected override decode(payload: Uint8Array): GroupEntry<string> {
+  protected override decode(payload: Uint8Array): GroupEntry<string>[] {
     const [timestampMs = '', command = ''] = new TextDecoder().decode(payload).split(' ');
     this.decoded.push(command);
-    return { level: levels.levelMax, timestampMs: Number(timestampMs) as TimestampMs, command };
+    return [{ level: levels.levelMax, timestampMs: Number(timestampMs) as TimestampMs, command }];
   }
 
   protected override applyCommand(index: LogIndex, entry: GroupEntry<string>): void {

@@ -172,7 +172,6 @@ test.serial(
     const write = {
       kind: 'write',
       operation: undefined,
-      handOvers: [],
     } as const;
     for (let index = 1; index <= 10; index += 1) {
       const command = { ...write, space: 1 as SpaceId, tuples };

@@ -41,7 +41,7 @@ async function replicaOf(jobs: number, spilled: number) {
   const writer = new FileWriter(files, group);
   for (let job = 1; job <= jobs; job += 1) {
     const tuples = [{ slot: 0 as Slot, bytes: encodeTuple(['job', job]), leaseMs: undefined }];
-    const others = { operation: undefined, handOvers: [] };
+    const others = { operation: undefined };
     driver.do({ kind: 'write', space: home, tuples, ...others });
     driver.delete(idIn(1 as PartitionId, job) as TupleId);
     const append: FileWriter['append'] = (records) => writer.append(records);

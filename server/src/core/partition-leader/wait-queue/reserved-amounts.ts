@@ -16,10 +16,10 @@ interface Pending {
 }
 
 /**
- * Sums the increments that are reserved or in flight, as in escrow locking (O'Neil 1986). So a record can serve as many
+ * Sums the increments that are reserved for woken waiters, as in escrow locking (O'Neil 1986). So a record can serve as many
  * waiters at once as it has room for.
  */
-export class PendingAmounts {
+export class ReservedAmounts {
   readonly #byTuple = new Map<TupleId, Pending>();
 
   get size(): number {
