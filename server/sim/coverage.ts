@@ -72,7 +72,7 @@ export const pathNames = [
   'a blocked take was cancelled',
   'a cancelled take already had its tuple',
   'two routers raced for one tuple',
-  'a write with a hand-over',
+  'a take right after the write of its tuple',
   'a waiter waited across a restart',
   'a notify resumed',
   'a notify resumed before it had all tuples',

@@ -221,10 +221,10 @@ export class PathWatch implements BusWatch {
 
   /** An event was committed; `hasEnded` tells whether a session had ended in that partition. */
   event(event: EventJson, hasEnded: (session: SessionId) => boolean): void {
-    const place = `${event.partition}/${event.revision}/${event.id}`;
+    const place = `${event.partition}/${event.id}`;
     if (event.kind === 'WRITTEN') this.#lastWritten = place;
     if (event.kind === 'TAKEN') {
-      if (this.#lastWritten === place) this.#bump('a write with a hand-over');
+      if (this.#lastWritten === place) this.#bump('a take right after the write of its tuple');
       if (this.diskFull) this.#bump('a take while the disk was full');
     }
     if (event.kind === 'RETURNED') {

@@ -39,6 +39,8 @@ from ._values import (
 
 # The random part of an id decides between transactions that begin in the same millisecond.
 _IDS_PER_MS = 1_024
+# In seconds. The contract has no infinite duration.
+_TIME_LEFT_MAX = 86_400
 # The most tuples that one answer can have.
 _ANSWER_MAX = 1_000
 # Maximum number of tuples in one `take_many`, and of changes in a commit.
@@ -451,6 +453,7 @@ async def transact(
                 finally:
                     began += time.monotonic() - sent  # A worker waits for room in its commit.
             elif not why:
+                tx._header["time_left"] = duration_of(min(space._client._timeout, _TIME_LEFT_MAX))
                 ending = tx._commit(space._commit, 0)
                 has_taken = any("take" in each for each in tx._changes)
                 why = await (despite_cancel(ending) if has_taken else ending)

@@ -35,6 +35,7 @@ import {
   keyBytes,
   prepare,
   tagBytes,
+  toDuration,
   toOrder,
 } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
@@ -362,8 +363,9 @@ export class TransactionRun implements Record<keyof Transaction, unknown> {
     const changes = this.changes.slice(this.#flushed.changes);
     const checks = this.#readChecks.slice(this.#flushed.checks);
     const transaction = { changes, checks, flushed: check && (await check), ...header };
-    const request = { transaction, ...fields };
-    const response = await calls.send(name, request, this.#owner.options(), (each) => each);
+    const options = this.#owner.options();
+    const request = { transaction: withTimeLeft(transaction, options), ...fields };
+    const response = await calls.send(name, request, options, (each) => each);
     this.#checkOpen();
     return response;
   }
@@ -496,4 +498,13 @@ function hasEnded(): TupletError {
   const message =
     'the transaction has ended; use `tx` only in its function, and await everything before that returns';
   return errorFor('REQUEST_INVALID', message);
+}
+
+/** Lets the server serve others first if the transaction would time out anyway. */
+export function withTimeLeft(
+  transaction: TransactionInit,
+  { timeoutMs }: CallOptions,
+): TransactionInit {
+  const isLimited = timeoutMs !== undefined && timeoutMs < 2 ** 31;
+  return isLimited ? { ...transaction, timeLeft: toDuration(timeoutMs) } : transaction;
 }

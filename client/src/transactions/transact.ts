@@ -7,7 +7,7 @@ import { toDuration } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { timedOut } from '../engine/client-errors.ts';
 import { Matcher, Rest, Union } from '../tuples/matched-types.ts';
-import { type Interruption, TransactionRun, type Waiting } from './run.ts';
+import { type Interruption, TransactionRun, type Waiting, withTimeLeft } from './run.ts';
 import type { TransactOptions } from './transaction.ts';
 
 /** The random part of an id decides between transactions that begin in the same millisecond. */
@@ -101,7 +101,7 @@ export async function incrementInTurn(
   const commit: Committer['commit'] = async (transaction, checked, left) => {
     sum = await calls.send(
       'commit',
-      { transaction },
+      { transaction: withTimeLeft(transaction, left) },
       left,
       (answer) => (checked as typeof sum) ?? read(answer),
     );
@@ -125,7 +125,7 @@ function nextId(): number {
 function committerOf(calls: SpaceCalls): Committer {
   return {
     firstChange: 0,
-    commit: (transaction, _, options) => calls.commit(transaction, options),
+    commit: (transaction, _, options) => calls.commit(withTimeLeft(transaction, options), options),
   };
 }
 

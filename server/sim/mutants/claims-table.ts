@@ -46,8 +46,8 @@ const ends: readonly Mutant[] = [
   one(
     'a resent completion fails with a lost claim',
     'server/dist/src/core/partition-leader/transactions/coordinator.js',
-    'operation: sent.message.operation,\n            part: ready.part,',
-    'operation: undefined,\n            part: ready.part,',
+    'this.#parts.commit(ready, { operation, prepared, batch });',
+    'this.#parts.commit(ready, { prepared, batch });',
   ),
   one('a lost claim counts no failure', life, "if (loss === 'crashed')", 'if (false)'),
   one('claims outlive their session', life, '    loseClaims(state, session);', ''),
@@ -181,8 +181,8 @@ const elsewhere: readonly Mutant[] = [
     'resent outbox messages are applied again',
     {
       file: outboxMessages,
-      find: 'Math.max(received, this.#writing.get(from) ?? 0)',
-      replace: '0',
+      find: 'number > received',
+      replace: 'true',
     },
     {
       file: settle,

@@ -208,8 +208,8 @@ export const clusterMutants: readonly Mutant[] = [
   one(
     'a leader answers reads without confirming its leadership',
     group,
-    'this.replica.confirm(() => settle(index));',
-    'settle(index);',
+    'this.replica.confirm(() => settle(index, revision));',
+    'settle(index, revision);',
   ),
   one(
     'a joining node bootstraps its own partitions',

@@ -5,7 +5,6 @@
 import { type Edit, focused, type Mutant, tested } from './table.ts';
 
 const group = 'server/dist/src/node/replicas/raft-groups/group.js';
-const partitionGroup = 'server/dist/src/node/replicas/raft-groups/partition-group.js';
 const replica = 'server/dist/src/node/replicas/raft-groups/replica.js';
 const replicas = 'server/dist/src/node/replicas/local-replicas.js';
 const maker = 'server/dist/src/node/replicas/group-maker.js';
@@ -45,13 +44,6 @@ const returned: readonly Mutant[] = [
 /** All mutants of this file. */
 export const partitionMutants: readonly Mutant[] = [
   ...returned,
-  // I5: other replicas have applied more than the leader.
-  one(
-    'a leader searches while other replicas have applied more',
-    partitionGroup,
-    'return this.replica.isAlone || this.replica.committed <= this.appliedIndex;',
-    'return true;',
-  ),
   // L1.
   several(
     'a leader serves before its log is applied',

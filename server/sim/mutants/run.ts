@@ -11,6 +11,7 @@ import { linkModules, repositoryRoot as root } from '../../test/repository.ts';
 import { type WorldName, worldNames } from '../worlds.ts';
 import { claimMutants } from './claims-table.ts';
 import { clusterMutants } from './cluster-table.ts';
+import { gateMutants } from './gate-table.ts';
 import { mergeMutants } from './merge-table.ts';
 import { partitionMutants } from './partition-table.ts';
 import { payoutMutants } from './payout-table.ts';
@@ -331,6 +332,7 @@ async function main(): Promise<number> {
     ...splitMutants,
     ...mergeMutants,
     ...waitingMutants,
+    ...gateMutants,
   ];
   const waiting = all
     .filter(

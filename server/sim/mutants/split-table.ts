@@ -52,8 +52,8 @@ export const splitMutants: readonly Mutant[] = [
   one(
     'a parent applies entries while it links its files and divides',
     group,
-    'super.hasCommitted && this.#state.division === undefined',
-    'super.hasCommitted',
+    'return this.#state.division !== undefined;',
+    'return false;',
   ),
   // Y2
   tested(

@@ -3,6 +3,7 @@ import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { claimMutants } from './claims-table.ts';
 import { clusterMutants } from './cluster-table.ts';
+import { gateMutants } from './gate-table.ts';
 import { mergeMutants } from './merge-table.ts';
 import { partitionMutants } from './partition-table.ts';
 import { payoutMutants } from './payout-table.ts';
@@ -31,6 +32,7 @@ test('the code that each mutant replaces occurs exactly once in the build', (t) 
     ...splitMutants,
     ...mergeMutants,
     ...waitingMutants,
+    ...gateMutants,
   ]) {
     for (const { file, find } of edits) {
       const count = readFileSync(`${root}${file}`, 'utf8').split(find).length - 1;

@@ -42,6 +42,7 @@ export function tested(test: string, mutant: Mutant): Mutant {
 }
 
 const apply = 'server/dist/src/core/partition/apply.js';
+const operations = 'server/dist/src/core/partition/transactions/operations.js';
 const notify = 'server/dist/src/node/calls/notify/notify.js';
 const savedSession = 'server/dist/src/core/partition/sessions/saved-session.js';
 const jobLife = 'server/dist/src/core/partition/jobs/job-life.js';
@@ -222,7 +223,7 @@ const receipts: readonly Mutant[] = [
     name: 'a tuple that was handed over below the low watermark is not given back',
     edits: [
       {
-        file: apply,
+        file: operations,
         find: 'const held = state.sessions.raiseLowWatermark(session, lowWatermark);\n    if (held.length > 0)\n        returnUnreceived(state, held.flat());',
         replace: 'state.sessions.raiseLowWatermark(session, lowWatermark);',
       },
@@ -283,15 +284,8 @@ const emptiness: readonly Mutant[] = [
 
 const changes: readonly Mutant[] = [
   one(
-    'a hand-over counts when it is proposed',
-    takes,
-    "const command = { kind: 'hand',",
-    "const handed = tuples.map((id) => this.#context.state.tuples.stored(this.#context.state.tuples.rowOf(id)));\n        this.#answer(waiter, { kind: 'result', result: { kind: 'handed', tuples: handed } });\n        const command = { kind: 'hand',",
-    'contended',
-  ),
-  one(
     'a write takes effect twice',
-    apply,
+    operations,
     'if (record === undefined)\n        return undefined;',
     'return undefined;',
   ),
@@ -306,13 +300,6 @@ const changes: readonly Mutant[] = [
     'server/dist/src/core/partition/transactions/plan.js',
     ': incremented(old, action.field, action.delta, fields);',
     ': this.#state.appliedIndex % 4 === 0 ? { bytes: old.slice() } : incremented(old, action.field, action.delta, fields);',
-  ),
-  one(
-    'a write hands its tuple to an operation that is not admitted',
-    apply,
-    'return begin(state, to) ?? {',
-    "const earlier = begin(state, to);\n        return earlier?.kind === 'result' ? earlier : {",
-    'sessions',
   ),
 ];
 

@@ -18,13 +18,6 @@ function one(name: string, file: string, find: string, replace: string, ...more:
   return { name, profile: 'transactions', edits: [{ file, find, replace }, ...more] };
 }
 
-/** The entry no longer checks again what the leader has let pass. */
-const trustsLeader: Edit = {
-  file: commit,
-  find: 'checks !== undefined && !areUnchanged(state, space, checks)',
-  replace: 'false',
-};
-
 export const transactionMutants: readonly Mutant[] = [
   one(
     'T1: a read stays valid when its tuple changes',
@@ -33,13 +26,8 @@ export const transactionMutants: readonly Mutant[] = [
     '[]',
   ),
   one('T1: a count stays valid when a match arrives', openReads, 'isEdit || isLacked', 'isLacked'),
-  {
-    name: 'T2: an entry does not check its reads again',
-    profile: 'transactions',
-    edits: [trustsLeader],
-  },
   one(
-    'T2: an intent does not lock its templates',
+    'T4: an intent does not lock its templates',
     intents,
     'if (intent.templates.length > 0)',
     'if (false)',
@@ -93,8 +81,8 @@ export const transactionMutants: readonly Mutant[] = [
   one(
     'T6: a veto is not stored',
     coordinator,
-    'operation: sent.message.operation,\n            part,',
-    'operation: undefined,\n            part,',
+    'const command = { operation, space: own.space,',
+    'const command = { space: own.space,',
   ),
   one(
     'T7: a commit without changes ignores intents',

@@ -53,6 +53,8 @@ export interface ClusterNodeOptions {
 export class ClusterNode {
   /** What the node has reported as lost. */
   readonly losses: string[] = [];
+  /** The groups that have taken back entries which they had applied as leaders. Readers remove them. */
+  readonly rewound: number[] = [];
   readonly id: number;
   readonly disk: SimDisk;
   readonly skew: ClockSkew;
@@ -133,6 +135,7 @@ export class ClusterNode {
       onEvent: (event) => {
         assert(event.kind !== 'contradiction', 'no message may contradict committed entries');
         if (event.kind === 'loss') this.losses.push(event.message);
+        if (event.kind === 'rewound') this.rewound.push(event.group);
       },
     });
     if (!process.alive) return;

@@ -35,6 +35,7 @@ const paths = [
   'a leadership began',
   'a leadership ended without a crash',
   'a deposed leader was asked',
+  'a former leader took back its entries',
   'a leadership was transferred',
   'a transfer under a split',
   'a snapshot was installed',

@@ -29,9 +29,12 @@ export class ReplicaTaps {
   poll(node: ClusterNode): void {
     const { host } = node;
     if (host === undefined) return;
+    const rewound = node.rewound.splice(0);
+    for (const _ of rewound) this.#record.count('a former leader took back its entries');
     for (const partition of node.partitionsHere()) {
       const replica = host.replicaOf(partition);
       const key = `${node.id}/${node.lives}/${partition}/${replica?.id}`;
+      if (rewound.includes(partition)) this.#installed.set(key, host.installedCount(partition));
       this.#countInstalled(key, partition, host.installedCount(partition));
       if (this.#tapped.has(key)) continue;
       this.#tapped.add(key);

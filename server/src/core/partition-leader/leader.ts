@@ -558,7 +558,11 @@ export class Leader implements RowObserver {
         this.#take(from, message);
         return;
       case 'mutate':
-        this.#mutations.begin({ from, message });
+        this.#mutations.begin({
+          from,
+          message,
+          sentMs: this.#context.nowMs - (message.waitedMs ?? 0),
+        });
         return;
       case 'end-wait':
         this.#takes.endWait(from, message);

@@ -77,7 +77,7 @@ export function transactionOf(message: contract.Transaction): RequestedTransacti
 
 /** The transaction of a read or a flush. */
 export function readingTransaction(message: contract.Transaction): RequestedTransaction {
-  const { id, conflicts, changes, checks, place, trace, longestRun } = message;
+  const { id, conflicts, changes, checks, place, trace, longestRun, timeLeft } = message;
   const flushed = flushedOf(message);
   const first = flushed?.changes ?? 0;
   checkSize('transaction.changes', first + changes.length, [0, resultsMax + 1], 'changes');
@@ -107,6 +107,10 @@ export function readingTransaction(message: contract.Transaction): RequestedTran
       longestRun === null || conflicts === 0
         ? undefined
         : Math.min(durationMs(longestRun, 'transaction.longest_run', 0), 2 ** 31),
+    leftMs:
+      timeLeft === null
+        ? undefined
+        : Math.min(durationMs(timeLeft, 'transaction.time_left', 0), 2 ** 31),
   };
 }
 

@@ -8,7 +8,7 @@ import type { LeaderContext } from './leader-context.ts';
 /** How long a change waits for a tuple that a client has, in ms (semantics 3.17, 15.6). */
 export const busyMsMax = 5_000;
 /** A call gives up after it has waited this long for an intent, in ms. By then, its router has done so. */
-const intentMsMax = 10_000;
+export const intentMsMax = 10_000;
 
 /** Calls `resume` when the claim or the hand-over of a tuple may have ended, or soon after the monotonic `untilMs`. */
 export function awaitClient(

@@ -64,7 +64,7 @@ import { type FreeMatches, FreeMatchFinder } from '../tuples/free-match-finder.t
 import { rankOf } from '../tuples/offer-rank.ts';
 import { type KeyedRow, knownCount, lookUp } from '../tuples/reads.ts';
 import { TakeSearch } from '../tuples/take-search.ts';
-import { aheadOf, type Reservation, type Scope } from '../wait-queue/reservations.ts';
+import { aheadOf, type IsAhead, type Reservation, type Scope } from '../wait-queue/reservations.ts';
 import { demandOf } from '../wait-queue/waiter-lane.ts';
 import { namesStrictTag, withoutBounds } from '../waiting-transactions/needs.ts';
 import { fingerprintOf } from '../waiting-transactions/waiter-searches.ts';
@@ -200,7 +200,7 @@ export class TransactionReads {
    */
   #awaitTurn(call: PendingRead): void {
     if (call.isOver) return;
-    const { reservations, parked, nowMs } = this.#context;
+    const { reservations, nowMs } = this.#context;
     const { space, message, visitor } = call;
     const { age, owner } = visitor;
     const { conflicts } = call.transaction;
@@ -209,15 +209,31 @@ export class TransactionReads {
       this.#fail(call, describeRejection(wanted));
       return;
     }
-    const read = (): void => this.#afterIntents(call, this.#intentsChanging(space, wanted));
-    const older = conflicts > 0 ? reservations.onSame(space, wanted, aheadOf(visitor)) : undefined;
-    if (older !== undefined) parked.park(older, () => this.#awaitTurn(call), { age });
-    else if (conflicts === 0) read();
-    else {
+    if (conflicts > 0 && this.#awaitsOthers(call, wanted)) return;
+    if (conflicts > 0) {
       const endMs = nowMs + Math.max(reservationMsMax, reservationMsOf(call.transaction));
       call.reservation = reservations.add({ space, age, scope: wanted, endMs, owner });
-      read();
     }
+    this.#afterIntents(call, this.#intentsChanging(space, wanted));
+  }
+
+  /** Lets the read wait for a reservation, or for the reads of its record that have more time. False if it need not. */
+  #awaitsOthers(call: PendingRead, wanted: ReadSet): boolean {
+    const { reservations, parked, nowMs } = this.#context;
+    const { space, visitor } = call;
+    const again = (): void => this.#awaitTurn(call);
+    const givesWay = isLate(call, nowMs);
+    const age = givesWay ? Number.POSITIVE_INFINITY : visitor.age;
+    const isAhead: IsAhead = givesWay ? (each) => each.age !== visitor.age : aheadOf(visitor);
+    const ahead = reservations.onSame(space, wanted, isAhead);
+    const watch = ahead && ((go: () => void): void => parked.park(ahead, go, { age }));
+    // The wait queue has its own order.
+    const isForRecord = wanted.tuples.length === 1 && visitor.owner === undefined;
+    const line = isForRecord ? `read ${wanted.tuples[0]}` : undefined;
+    if (line === undefined) watch?.(again);
+    else if (watch === undefined && !(givesWay && parked.firstAgeIn(line) < age)) return false;
+    else parked.joinLine(line, age, again, watch);
+    return line !== undefined || watch !== undefined;
   }
 
   #afterIntents(call: PendingRead, intents: readonly Intent[]): void {
@@ -832,7 +848,7 @@ export class TransactionReads {
    * T11: makes newer calls wait if they would change the answer, so that they cannot starve this transaction. The
    * tuples that a woken waiter takes move to this reservation, and return if the run fails.
    */
-  #reserve({ visitor, transaction }: PendingRead, read: OpenRead): Reservation {
+  #reserve({ visitor, transaction, arrivalMs }: PendingRead, read: OpenRead): Reservation {
     const { openReads, reservations, locks, nowMs } = this.#context;
     const { age, owner, waiter } = visitor;
     const { templates, range, lacks, tuples, absentHashes } = read.set;
@@ -845,7 +861,10 @@ export class TransactionReads {
       age,
       owner,
       scope: { tuples, absentHashes, templates: held, range },
-      endMs: nowMs + reservationMsOf(transaction),
+      endMs: Math.min(
+        nowMs + reservationMsOf(transaction),
+        arrivalMs + (transaction.leftMs ?? Number.POSITIVE_INFINITY),
+      ),
       onEnd: own && (() => reservations.lock(own)),
     });
   }
@@ -859,6 +878,17 @@ export class TransactionReads {
 /** A3: whether the server searches for a job whose wait has timed out. */
 function isLastSearch({ place, procedure, willWait }: Reading): boolean {
   return place?.isJob === true && procedure !== undefined && !willWait;
+}
+
+/**
+ * T11: whether a read has waited so long that its run would hardly finish. In a queue that is too long, all would get their
+ * turn just before their timeout. A first read needs more time, because later ones can wait too.
+ */
+function isLate({ transaction, arrivalMs }: PendingRead, nowMs: number): boolean {
+  const { leftMs = Number.POSITIVE_INFINITY, lastAttemptMs = 0, beginsRerun } = transaction;
+  const waitedMs = nowMs - arrivalMs;
+  const neededMs = (beginsRerun ? 3 : 1) * Math.max(lastAttemptMs, reservationMs / 4);
+  return leftMs - waitedMs < Math.min(waitedMs, neededMs);
 }
 
 function reservationMsOf({ conflicts, lastAttemptMs = 0 }: Reading): number {

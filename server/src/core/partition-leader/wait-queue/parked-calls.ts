@@ -21,6 +21,14 @@ interface Parked extends Parking {
   readonly resume: () => void;
 }
 
+/** A call in a line. */
+interface InLine {
+  readonly age: number;
+  readonly resume: () => void;
+  /** Whether it watches its obstacle, or is about to resume. */
+  isAwake: boolean;
+}
+
 const onlyTime = 'time';
 
 export class ParkedCalls {
@@ -29,6 +37,8 @@ export class ParkedCalls {
   readonly late: Fifo<() => void> = new Fifo();
   readonly #byBlocker = new SetMap<Blocker, Parked>();
   readonly #timed = new Set<Parked>();
+  /** Each is sorted by age. */
+  readonly #lines = new Map<Blocker, InLine[]>();
   #count = 0;
 
   /** Number of calls that cannot continue yet. */
@@ -55,6 +65,38 @@ export class ParkedCalls {
     this.#byBlocker.add(blocker, parked);
     if (untilMs !== undefined) this.#timed.add(parked);
     this.#count += 1;
+  }
+
+  /**
+   * Lets the calls that want the same tuple or key wait in a line, by age. Only the first one runs `watch`, which parks it
+   * on its obstacle. The next one resumes after it. So the end of an obstacle wakes two calls, and not thousands.
+   */
+  joinLine(name: Blocker, age: number, resume: () => void, watch?: (go: () => void) => void): void {
+    const line = this.#lines.get(name) ?? [];
+    this.#lines.set(name, line);
+    const at = age < (line[0]?.age ?? 0) ? 0 : line.findLastIndex((each) => each.age <= age) + 1;
+    const call = { age, resume, isAwake: at === 0 };
+    line.splice(at, 0, call);
+    if (!call.isAwake) this.#count += 1;
+    else if (watch === undefined) this.early.push(() => this.#leaveLine(name, call));
+    else watch(() => this.#leaveLine(name, call));
+  }
+
+  /** The age of the first call in a line. Infinity if there is none. */
+  firstAgeIn(name: Blocker): number {
+    return this.#lines.get(name)?.[0]?.age ?? Number.POSITIVE_INFINITY;
+  }
+
+  #leaveLine(name: Blocker, call: InLine): void {
+    const line = this.#lines.get(name) ?? [];
+    line.splice(line.indexOf(call), 1);
+    if (line.length === 0) this.#lines.delete(name);
+    call.resume();
+    const [next] = this.#lines.get(name) ?? [];
+    if (next === undefined || next.isAwake) return;
+    next.isAwake = true;
+    this.#count -= 1;
+    this.early.push(() => this.#leaveLine(name, next));
   }
 
   /** Parks a call that only waits for a time. */

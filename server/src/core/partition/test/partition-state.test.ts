@@ -188,7 +188,7 @@ function behavesLikeModel(history: readonly Choice[]): void {
   strictEqual(heard.present.size, model.tuples.size);
 }
 
-test('a space behaves like its model for every command (E1 to E5, T2 to T6)', async (t) => {
+test('a space behaves like its model for every command (E1 to E5, T3 to T6)', async (t) => {
   await fc.assert(fc.property(choices(100), behavesLikeModel), { numRuns });
   t.pass();
 });

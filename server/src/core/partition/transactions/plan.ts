@@ -85,7 +85,8 @@ export type Obstacle =
   | { readonly kind: 'veto'; readonly rejection: StoredRejection }
   /** A client has the tuple, or its job is ending. */
   | { readonly kind: 'busy'; readonly tuple: TupleId }
-  | { readonly kind: 'locked'; readonly intent: Intent }
+  /** `lock` is the id of the tuple, or the negated hash of the key. */
+  | { readonly kind: 'locked'; readonly intent: Intent; readonly lock?: number }
   /** The tuple that the leader or a read has chosen is gone, or no longer fits. */
   | { readonly kind: 'stale' };
 
@@ -515,7 +516,7 @@ export class Plan {
     const intent = this.#isForRead
       ? undefined
       : this.#state.intents.changerOfKey(this.#space, hash);
-    if (intent !== undefined) return { kind: 'locked', intent };
+    if (intent !== undefined) return { kind: 'locked', intent, lock: -Math.abs(hash) };
     const row = key.keys.rowWith(key.bytes);
     const isHidden = this.#isForRead && row !== noRow && !this.#state.tuples.rows.isPresent(row);
     const draft =
@@ -535,7 +536,7 @@ export class Plan {
     const { tuples, intents } = this.#state;
     if (!this.#isForRead) {
       const intent = intents.changerOf(row);
-      if (intent !== undefined) return { kind: 'locked', intent };
+      if (intent !== undefined) return { kind: 'locked', intent, lock: tuples.idOf(row) };
       // The tuple is handed over. The client's take may already have finished, with only the receipt still in flight.
       if (!tuples.rows.isPresent(row)) return { kind: 'busy', tuple: tuples.idOf(row) };
     }

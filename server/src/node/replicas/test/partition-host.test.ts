@@ -220,13 +220,12 @@ test('while a sync hangs, no write that depends on it is answered or visible (§
   world.disk.faults.slowSync = 1;
   const call = router.write(p1, ['a']);
   await world.time.run(10);
-  const counted = await world.answer(router, router.count(p1));
-  t.is(counted.kind === 'counted' ? counted.count : -1, 0);
+  const count = router.count(p1);
   await world.time.run(35);
-  t.deepEqual(router.kinds(call), []);
+  t.deepEqual([router.kinds(call), router.kinds(count)], [[], []]);
   t.is(host.stats().inFlightEntries, 1);
   await world.time.run(3_000);
-  t.deepEqual(router.kinds(call), ['result']);
+  t.deepEqual([router.kinds(call), router.kinds(count)], [['result'], ['counted']]);
   await world.close(host);
 });
 
@@ -508,9 +507,8 @@ test('a full pipeline makes the inbox wait, and no message is lost', async (t) =
   world.disk.faults.slowSync = 1;
   const calls = Array.from({ length: 10_000 }, (_, each) => router.write(p1, [each]));
   await world.time.run(20);
-  const { inFlightEntries, inboxMessages } = host.stats();
-  t.is(inFlightEntries, 8_192);
-  t.is(inboxMessages, 10_000 - 8_192);
+  t.is(host.stateOfPartition(p1).tuples.count, 8_192);
+  t.is(host.stats().inboxMessages, 10_000 - 8_192);
   world.disk.faults.slowSync = 0;
   await world.time.run(10_000);
   t.true(calls.every((call) => router.kinds(call).join() === 'result'));

@@ -566,7 +566,7 @@ test('T1: a new leader knows no reads, so their transactions conflict [15.3]', (
   t.deepEqual(answers(here), ['10 CONFLICT']);
 });
 
-test('T2: of two transactions that each read what the other one sets, only one commits [15.1]', (t) => {
+test('T1: of two transactions that each read what the other one sets, only one commits [15.1]', (t) => {
   const [here, there] = newPair();
   const checks = [checkOf(there, { age: 10 }), checkOf(here, { age: 20 })] as const;
   commit(here, 10, part(here, [setting(1)]), part(there, [], checks[0]));
@@ -956,7 +956,7 @@ test('T11: each pass of a `contains` counts against that limit [2.16]', (t) => {
   t.true(comparedBy(() => commit(here, 20, part(here, [writing(document)]))) < comparedMax);
 });
 
-test('T2: an intent is compared with handed tuples only up to a limit [10.15]', (t) => {
+test('T4: an intent is compared with handed tuples only up to a limit [10.15]', (t) => {
   const [here, there] = newPair();
   put(there, document);
   there.receive(1, take(there, operation(withSession(there), 1), template('document', any)));
@@ -987,7 +987,7 @@ for (const tag of ['job', 'other'])
     );
   });
 
-test('T2: the entry checks both of two absent keys with the same hash [15.2]', (t) => {
+test('T1: a commit checks both of two absent keys with the same hash [15.2]', (t) => {
   const [here] = newPair();
   define(here, 'u', { isUnique: true });
   const keys = ['name2389', 'name129374'].map((key) => encodeTuple(['u', key]));

@@ -14,7 +14,7 @@ import {
   Writer,
 } from '@tuplet/proto';
 
-/** The fields that can differ in a retry. `id`, `conflicts` and `place` only decide which transaction goes first. */
+/** The fields that can differ in a retry. `id`, `conflicts`, `place` and `timeLeft` only decide which transaction goes first. */
 const ignored: ReadonlySet<string> = new Set([
   'space',
   'operation',
@@ -25,6 +25,7 @@ const ignored: ReadonlySet<string> = new Set([
   'id',
   'conflicts',
   'place',
+  'timeLeft',
   // The bytes of a compiled `any_of`, which also has its canonical `keys`.
   'values',
 ]);

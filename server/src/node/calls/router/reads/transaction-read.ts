@@ -83,6 +83,7 @@ export class TransactionRead {
         takes: scope.takes ?? false,
         procedure,
         lastAttemptMs,
+        leftMs: transaction.leftMs,
         handsOver,
         isOnlyPartition: scope.isOnlyPartition,
         readOnlyUser: transaction.readOnlyUser,

@@ -92,8 +92,8 @@ function planOf(
   if (isFailure(parts)) return parts;
   const { id, layout } = space;
   const { partition } = present(parts[0], 'a change must have a partition');
-  const { place } = transaction;
-  return [{ partition, change: { kind: 'commit', space: id, age, parts, place }, layout }];
+  const { place, leftMs } = transaction;
+  return [{ partition, change: { kind: 'commit', space: id, age, parts, place, leftMs }, layout }];
 }
 
 function answerOf(

@@ -11,7 +11,7 @@ test('slow listings for the streams of another node each get their own turn', (t
     clock.stall(100);
     return state;
   };
-  const host = { hasReplica: () => true, stateOfPartition };
+  const host = { hasReplica: () => true, stateOfPartition, durableRevision: () => state.revision };
   const options = { clock, host, keepsUp: () => true };
   const handlers = peerHandlers(options as unknown as PeerHandlersOptions);
   const request = {
@@ -57,7 +57,11 @@ test('a stream of another node learns that its next events are gone [8.9]', (t) 
   const driver = new Driver({ eventBytesMax: 1 });
   for (const text of ['first', 'second', 'third']) driver.write(text);
   const { state } = driver;
-  const host = { hasReplica: () => true, stateOfPartition: () => state };
+  const host = {
+    hasReplica: () => true,
+    stateOfPartition: () => state,
+    durableRevision: () => state.revision,
+  };
   const options = { clock: new HandClock(), host, keepsUp: () => true };
   const handlers = peerHandlers(options as unknown as PeerHandlersOptions);
   const after = { revision: 0 as LogIndex, position: 0 };

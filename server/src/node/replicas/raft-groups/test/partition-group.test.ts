@@ -9,6 +9,7 @@ import type {
   PartitionId,
   SessionId,
   Slot,
+  SpaceId,
   Term,
   TimestampMs,
 } from '../../../../base/ids.ts';
@@ -164,7 +165,7 @@ test('a leader answers nothing until the first entry of its term is applied (L1)
   );
 });
 
-test('a change is answered when it is applied, never when it is proposed', (t) => {
+test('the changes of a turn share an entry, and are answered when it is durable (L3)', (t) => {
   const fixture = new Fixture();
   const { group, slice } = fixture;
   fixture.lead();
@@ -173,28 +174,28 @@ test('a change is answered when it is applied, never when it is proposed', (t) =
   for (const call of [1, 2, 3]) fixture.ask(call);
   group.drain(slice, 10);
   group.flush(0);
+  t.is(group.state.tuples.count, 3);
   t.deepEqual(fixture.sent, []);
-  fixture.write();
-  group.applyCommitted(slice, 2);
+  t.is(fixture.write(), 1);
+  group.applyCommitted(slice, 1);
   t.deepEqual(
     fixture.sent.map(({ call }) => call),
-    [1, 2],
-    'in log order, and only if applied',
+    [1, 2, 3],
   );
 });
 
-test('a full pipeline pauses the inbox until entries are applied', (t) => {
+test('a full pipeline pauses the inbox until entries are durable', (t) => {
   const fixture = new Fixture();
   const { group, slice } = fixture;
   fixture.fill();
-  t.is(group.inFlightEntries, 3);
+  t.is(group.state.tuples.count, 3);
   t.is(group.waitingCount, 2);
   t.false(group.wantsDrain);
   fixture.write();
   group.applyCommitted(slice, 1);
   t.true(group.wantsDrain);
   group.drain(slice, 10);
-  t.is(group.waitingCount, 1);
+  t.is(group.waitingCount, 0);
 });
 
 /** A leader whose inbox has five reads and then a write. Returns a slice that each read uses up. */
@@ -203,7 +204,8 @@ function withSlowReads(): { fixture: Fixture; slice: Slice } {
   fixture.lead();
   fixture.write();
   fixture.group.applyCommitted(fixture.slice, 10);
-  const count = { kind: 'count', space: defaultSpace, template: undefined } as const;
+  // The answers for the space of the write would wait for its sync.
+  const count = { kind: 'count', space: 2 as SpaceId, template: undefined } as const;
   for (const call of [1, 2, 3, 4, 5])
     fixture.group.inbox.push(2, { ...count, call, states: ['ready'] });
   fixture.ask(6);
@@ -264,10 +266,10 @@ test('clients can open sessions even if the pipeline is full', (t) => {
   t.is(group.waitingCount, 3);
   group.keepSessions(slice.nowMs);
   t.is(group.waitingCount, 2);
-  t.deepEqual(
-    fixture.sent.map(({ call }) => call),
-    [9],
-  );
+  // That a session has ended must be durable. A live one gets its answer at once.
+  fixture.write();
+  group.applyCommitted(slice, 10);
+  t.like(fixture.sent.at(-1), { call: 9, kind: 'stop' });
 });
 
 test('messages in the inbox when a leadership ends get a definite not-leader', (t) => {
@@ -358,9 +360,7 @@ test('a new leader continues with a clock that was set back, even if it has not 
   for (const member of members.all) member.wallMs = 1_000;
   members.of(2).isApplyHeld = true;
   group.setClock(1_000 - group.timestampMs(members.nowMs), members.nowMs);
-  t.false(group.takesWork, 'its state still has the old clock');
   members.exchange();
-  t.true(group.takesWork);
   members.cut.add(1);
   const next = members.lead(2).group;
   members.of(2).isApplyHeld = false;
@@ -381,7 +381,7 @@ test('a leader that was replaced since its last turn logs no command, and does n
   t.notThrows(() => replaced().setClock(1_000, 0));
 });
 
-test('a leader does not search while other replicas may have applied more (I5)', (t) => {
+test('a leader with a slow disk shows what other replicas have applied (I5)', (t) => {
   const sent: FromLeader[] = [];
   const members = threeReplicas(sent);
   const leader = members.lead(1);
@@ -401,15 +401,11 @@ test('a leader does not search while other replicas may have applied more (I5)',
   members.exchange();
   members.tick(1);
   t.is(members.of(2).group.state.tuples.counts(defaultSpace).ready, 1);
-  t.is(group.state.tuples.counts(defaultSpace).ready, 0);
   group.inbox.push(1, { ...count, call: 2, states: ['ready'] });
-  t.false(group.wantsDrain);
-  t.is(group.waitingCount, 1, 'it waits');
-  leader.isDiskHeld = false;
-  leader.turn(0);
-  members.exchange();
-  t.true(group.wantsDrain);
   group.drain(slice, 10);
+  members.tick(1);
+  t.deepEqual(sent, []);
+  leader.isDiskHeld = false;
   members.exchange();
   members.tick(1);
   const counted = sent.find(({ call }) => call === 2);
@@ -436,7 +432,7 @@ test('a parent writes no snapshot until its node has stored the child [6.17]', (
 
 test('a follower lags until it has applied most of what its leader has', (t) => {
   const { group } = new Fixture();
-  while (group.appliedIndex < 5_000) group.state.pass((group.appliedIndex + 1) as LogIndex);
+  Object.defineProperty(group, 'soundIndex', { value: 5_000 });
   const laggingAfter = (soundIndex: number, taintedIndex = 0): number[] => {
     group.onHeartbeatAnswer(
       Object.assign(new Message(MessageKind.heartbeatAnswer, 2, 1, 1), {

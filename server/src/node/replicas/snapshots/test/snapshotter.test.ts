@@ -271,7 +271,7 @@ class FullDisk {
       isWriting: false,
       isAlone: true,
       uncommitted: [new Entry(7, appliedIndex + 1, EntryKind.normal, noBytes)],
-      configuration: configurationOf([1]),
+      configurationAt: () => configurationOf([1]),
       snapshotCut: () => undefined,
     };
     const cut = (level: number) => ({
@@ -293,6 +293,7 @@ class FullDisk {
       stateLevel,
       dataLevel,
       canSnapshot: true,
+      whenDurable: (done: (isDurable: boolean) => void) => done(true),
       ...bytes,
       ...files,
     };

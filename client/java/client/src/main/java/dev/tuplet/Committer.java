@@ -121,7 +121,10 @@ final class Committer {
     BorrowedTags.check(space, run.encoded);
     run.claims.forEach(Claim::beginOutcome);
     try {
-      commit.accept(run.encoded.clone().addAllChecks(run.checks).build());
+      var encoded = run.encoded.clone().addAllChecks(run.checks);
+      // The commit of a claim has no such limit.
+      if (leave == null) encoded.setTimeLeft(Values.duration(Sender.limited(space.sender.timeout)));
+      commit.accept(encoded.build());
     } catch (RuntimeException error) {
       run.claims.forEach(Claim::reopen);
       if (!(error instanceof TupletException own)) throw error;
