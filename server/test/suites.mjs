@@ -74,7 +74,7 @@ export const suites = {
     about: 'the command `tuplet`, `open`, and the benchmarks',
     needs: ['OpenSSL'],
     steps: [
-      ava('server/dist/src/cli', 'bench/dist/src', 'server/dist/test/{tools,process}'),
+      ava('server/dist/src/cli', 'bench/dist/src', 'server/dist/test/{tools,process,entries}'),
       ava('server/dist/test/embedded'),
     ],
   },

@@ -65,7 +65,13 @@ class Limits {
     const group = this.#groups.get(name) ?? new LimitGroup();
     this.#groups.set(name, group);
     const { held, takes } = group;
+    const before = held.get(event.id);
     held.delete(event.id);
+    // A tuple that never reached its client uses no rate.
+    if (event.kind === 'RETURNED' && before && !this.#receipts.has(handOverOf(before))) {
+      const at = takes.findIndex((each) => each.event === before);
+      takes.splice(at, 1);
+    }
     if (event.kind !== 'TAKEN' && event.kind !== 'CLAIMED') return;
     // No event shows when the client has acknowledged a tuple.
     for (const [id, other] of held) {

@@ -35,7 +35,10 @@ async function rightAfter<Result>(
   let result: Result | undefined;
   const run = async (): Promise<void> => {
     OutboxMessages.prototype.receive = function (message) {
-      held.push(() => receive.call(this, message));
+      // The next attempt of the transaction would wait for the intent of an aborted one.
+      if (message.outboxMessages.every(({ resolution }) => resolution?.commits === false))
+        receive.call(this, message);
+      else held.push(() => receive.call(this, message));
     };
     await space.transact(async (tx) => {
       await change(tx);

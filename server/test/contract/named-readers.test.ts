@@ -300,24 +300,24 @@ test('a space that causes events faster than they become tuples is slowed down, 
   await client.admin.createSpace('busy', { maxReaderBytes: 2 ** 16 });
   const space = client.space('busy');
   for (let at = 0; at < 64; at += 1) await space.readers.create(`none-${at}`, ['file', 'none']);
-  await space.writeMany([1, 2, 3].map(() => ['file', new Uint8Array(1_000_000)]));
+  const callers = [1, 2, 3, 4];
+  for (const _ of callers)
+    await space.writeMany([1, 2, 3].map(() => ['file', new Uint8Array(1_000_000)]));
   const template = encodeTemplate([{ matchers: [{ kind: 'any' }], rest: true }]);
   const claim = { timeout: { seconds: 60 } };
   const take = { space: 'busy', template, limit: 3, wait: {}, claimOptions: claim };
   let errors = '';
   // Each small request causes events of 3 MB.
-  for (let at = 0; at < 50 && errors === ''; at += 1)
-    try {
-      const { found } = await bare.call(methods.take, take);
-      const outcome = { kind: 'release', value: {} } as const;
-      for (const claim of found)
-        await bare.call(methods.settle, {
-          space: take.space,
-          settlement: { claim, action: outcome },
-        });
-    } catch (error) {
-      errors = String(error);
-    }
+  const churn = async (): Promise<void> => {
+    const action = { kind: 'release', value: {} } as const;
+    for (let at = 0; at < 50 && errors === ''; at += 1)
+      for (const claim of (await bare.call(methods.take, take)).found)
+        await bare.call(methods.settle, { space: take.space, settlement: { claim, action } });
+  };
+  const note = (error: unknown): void => {
+    errors = String(error);
+  };
+  await Promise.all(callers.map(() => churn().catch(note)));
   t.regex(errors, /bytes of events wait for the named readers/);
   await space.write(['file', 'none']);
   t.like(await space.take(['tuplet/event', 'none-63', f.rest]), { 3: ['file', 'none'] });

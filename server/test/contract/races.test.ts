@@ -108,6 +108,7 @@ test('tuples that never reached the program do not use up a rate [7.9]', async (
       ['task', id],
     ]);
     for await (const _ of events) break;
-    t.deepEqual(await space.takeMany(tasks), [['task', id]]);
+    // After a split, the SDK sends the lost take again, and it can have the tuple once more.
+    t.deepEqual(await space.takeMany(tasks, { min: 1, waitMs: 10_000 }), [['task', id]]);
   }
 });

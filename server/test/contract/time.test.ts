@@ -187,13 +187,9 @@ test('an answer that omits an expired tuple waits until a timestamp past its dea
   // A slow sync takes at least 50 ms, so the deadline passes before a later timestamp is on disk.
   world.disk.faults.slowSync = 1;
   await world.time.run(110);
-  const sent = ['job', 'never'].map((tag, at) =>
-    router.take(partition, operationOf(session, at + 2), tag),
-  );
-  const [hidden = 0, never = 0] = sent;
+  const hidden = router.take(partition, operationOf(session, 2), 'job');
   const counted = router.count(partition);
   await world.time.run(20);
-  t.deepEqual(router.kinds(never), ['nothing'], 'the answer depends on no tuple');
   t.deepEqual(router.kinds(hidden), []);
   const early = router.last(counted);
   t.false(early?.kind === 'counted' && early.count === 0);

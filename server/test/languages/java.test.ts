@@ -9,6 +9,7 @@ import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { codeBlocks } from '../code-blocks.ts';
+import { burstsOf, checkBursts, startCounted } from '../entries/bursts.ts';
 import { Example } from '../example.ts';
 import { repositoryRoot } from '../repository.ts';
 import { checkShop } from './shop.ts';
@@ -47,7 +48,8 @@ const built = build();
 async function build(): Promise<void> {
   const classPaths = ['dependency:build-classpath', '-Dmdep.outputFile=target/classpath'];
   await execute('mvn', ['-B', '-q', '-f', project, 'package', '-DskipTests', ...classPaths]);
-  const sources = [join(repositoryRoot, 'server/test/languages/SquareWorker.java')];
+  const programs = ['languages/SquareWorker.java', 'entries/Bursts.java'];
+  const sources = programs.map((path) => join(repositoryRoot, 'server/test', path));
   for (const { language, tags, code } of blocks) {
     if (language !== 'java' || tags.length === 0) continue;
     const file = join(compiled, `${classOf(code)}.java`);
@@ -175,4 +177,10 @@ test.serial('in Java, the steps of a copy have the keys of its original [3.38]',
 test.serial('a Java worker connects to a folder', async (t) => {
   await built;
   await checkFolder(t, (url, jobs) => java('SquareWorker', url, jobs));
+});
+
+test.serial('64 calls from Java need at most 4 entries', async (t) => {
+  await built;
+  const server = await startCounted(t);
+  await checkBursts(t, server, burstsOf(t, java('Bursts', server.url)));
 });

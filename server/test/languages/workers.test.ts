@@ -11,6 +11,7 @@ import { trace } from '@opentelemetry/api';
 import { connect, t as m } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { codeBlocks } from '../code-blocks.ts';
+import { burstsOf, checkBursts, startCounted } from '../entries/bursts.ts';
 import { Example } from '../example.ts';
 import { repositoryRoot } from '../repository.ts';
 import { type Exported, recordSpans, treeOf } from '../spans.ts';
@@ -75,6 +76,13 @@ for (const signal of ['SIGKILL', 'SIGSTOP'] as const) {
 test('a Python worker keeps results that have no room, and runs no job twice [10.4]', async (t) => {
   await packageReady;
   await checkFullSpace(t, (url) => [python, join(scripts, 'worker.py'), url]);
+});
+
+test('64 calls from Python need at most 4 entries', async (t) => {
+  await packageReady;
+  const server = await startCounted(t);
+  const program = join(repositoryRoot, 'server/test/entries/bursts.py');
+  await checkBursts(t, server, burstsOf(t, [python, program, server.url]));
 });
 
 test('a Python worker connects to a folder', async (t) => {

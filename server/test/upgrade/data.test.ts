@@ -18,10 +18,17 @@ function unpacked(t: ExecutionContext, version: string, part: string): string {
   return folder;
 }
 
-function savedContents(version: string): string[] {
-  return readFileSync(join(releasedFolder, version, 'contents.txt'), 'utf8')
-    .trimEnd()
-    .split('\n');
+/** `restored.txt` exists if a restore changes more than the waiting jobs. */
+function savedContents(version: string, names = ['contents.txt']): string[] {
+  const [path = ''] = names.map((name) => join(releasedFolder, version, name)).filter(existsSync);
+  return comparable(readFileSync(path, 'utf8').trimEnd().split('\n'));
+}
+
+/** The intents on these records end after the start, so their revisions are new. */
+function comparable(lines: readonly string[]): string[] {
+  return lines.map((line) =>
+    line.includes("[ 'credit',") ? line.replace(/revision: \d+/, '') : line,
+  );
 }
 
 for (const version of versions.filter((each) => existsSync(join(releasedFolder, each, 'backup'))))
@@ -31,10 +38,10 @@ for (const version of versions.filter((each) => existsSync(join(releasedFolder, 
     t.teardown(() => server.dispose());
     await using client = await connect(`tuplet://${server.address}`);
     // A restored job is ready until its worker begins the wait again.
-    const expected = savedContents(version).map((line) =>
+    const expected = savedContents(version, ['restored.txt', 'contents.txt']).map((line) =>
       line.replace("state: 'waiting'", "state: 'ready'"),
     );
-    t.deepEqual(await contentsOf(client), expected);
+    t.deepEqual(comparable(await contentsOf(client)), expected);
   });
 
 for (const version of versions)
@@ -43,7 +50,7 @@ for (const version of versions)
     const server = await ServerProcess.start({ folder, arguments: ['--ignore-long-outage'] });
     t.teardown(() => server.dispose());
     await using client = await connect(`tuplet://${server.address}`);
-    t.deepEqual(await contentsOf(client), savedContents(version));
+    t.deepEqual(comparable(await contentsOf(client)), savedContents(version));
     const identity = readFileSync(join(folder, 'log/identity'));
     t.is(identity.readUInt32LE(4), dataFormat, 'the old version must refuse the folder');
 

@@ -28,7 +28,7 @@ import { packRecord } from '../../node/storage/file-store.ts';
 import { serverReason } from '../job-reasons.ts';
 import { levels } from '../levels.ts';
 
-const pinned = '29 1bdfc5d4e87438b2';
+const pinned = '29 00a3deaabb0bd365';
 
 /** A line for each field and enum value of the messages that are stored, or sent between nodes. */
 function messageShapes(): readonly string[] {

@@ -196,14 +196,18 @@ export class TransactionReads {
 
   /**
    * T11: after a conflict, a read waits for older reservations, and then for the intents that could
-   * change its answer. Before a conflict, it waits only for intents.
+   * change its answer. Before a conflict, it waits only for intents. It ends if its caller has timed out meanwhile.
    */
   #awaitTurn(call: PendingRead): void {
     if (call.isOver) return;
     const { reservations, nowMs } = this.#context;
     const { space, message, visitor } = call;
     const { age, owner } = visitor;
-    const { conflicts } = call.transaction;
+    const { conflicts, leftMs = Number.POSITIVE_INFINITY } = call.transaction;
+    if (nowMs > call.arrivalMs + leftMs) {
+      this.#fail(call, describeRejection(rejected('conflict')));
+      return;
+    }
     const wanted = message.kind === 'get' ? this.#keysOf(message) : matchesOf(templateOf(message));
     if ('cause' in wanted) {
       this.#fail(call, describeRejection(wanted));

@@ -89,10 +89,11 @@ function readAfter(group: TestingPartition, ms: number): number[] {
 test('T11: a read whose run would hardly finish lets newer ones go first [15.3]', (t) => {
   const group = withCounter(1);
   reread(group, 1, {});
-  reread(group, 2, { leftMs: 500 });
-  reread(group, 3, { leftMs: 5_000 });
+  reread(group, 2, { leftMs: 790 });
+  reread(group, 4, { leftMs: 100 });
+  reread(group, 3, { leftMs: 5_000, lastAttemptMs: 100 });
   t.deepEqual(
-    [0, 400, 400].map((ms) => readAfter(group, ms)),
+    [0, 400, 200].map((ms) => readAfter(group, ms)),
     [[1], [3], [2]],
   );
 });
