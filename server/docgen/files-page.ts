@@ -44,8 +44,10 @@ export const folders: Readonly<Record<string, string>> = {
     'Divides commits and the reads of transactions among partitions.',
   'server/src/node/calls/router/procedures':
     'Calls that consist of several others: schedules and named readers.',
-  'server/src/node/calls/router/context':
-    'What all calls share: requests, answers, and the partitions that they go to.',
+  'server/src/node/calls/router/requests':
+    'Requests, their answers, and the call that joins the two.',
+  'server/src/node/calls/router/routing':
+    'Finds the partitions of a call, and orders their answers.',
   'server/src/node/calls/router/sessions': 'Opens and renews sessions, and sends receipts.',
   'server/src/node/calls/router/takes': 'Takes from one partition, or from the best of several.',
   'server/src/node/calls/router/writes': 'Changes tuples without a transaction.',
@@ -74,12 +76,13 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/node/replicas/repair': 'Finds damaged files, and repairs them from other replicas.',
   'server/src/node/replicas/recovery': 'Loads replicas from the disk or from a backup.',
   'server/src/node/replicas/turn-loop': 'Runs all groups of a node, in turns.',
-  'server/src/node/replicas/context':
-    'The options, states and events of the host, which all its parts share.',
+  'server/src/node/replicas/ports': 'What the host gets from its node, and what it reports to it.',
   'server/src/core/partition-leader':
     'What only the leader of a partition decides: which waiting call gets a tuple, and what is logged.',
   'server/src/core/partition-leader/context':
     'What all parts of a leader share: open reads, limits and ports.',
+  'server/src/core/partition-leader/gate':
+    'Holds back what leaves a partition until it is durable.',
   'server/src/core/partition-leader/sessions': 'Opens, renews and ends sessions.',
   'server/src/core/partition-leader/tuples': 'Decides writes, reads and takes.',
   'server/src/core/partition-leader/definitions': 'Decides definitions.',
@@ -112,6 +115,7 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition/events': 'Events for `notify` and named readers.',
   'server/src/core/partition/splits':
     'Divides the state of a partition, and forwards to its children.',
+  'server/src/core/partition/migration': 'Replays the commands that only older logs have.',
   'server/src/core/partition/snapshot': "Encodes and loads a partition's state.",
   'server/src/core/cluster':
     'The cluster map (spaces, nodes, places of replicas), and the plans made from it.',

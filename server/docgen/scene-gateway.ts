@@ -1,9 +1,9 @@
 /** The routers of a drawing: they run the real calls. */
 import { present } from '../src/base/assert.ts';
 import type { PartitionId, RouterId } from '../src/base/ids.ts';
-import type { Call, CallPorts } from '../src/node/calls/router/context/call.ts';
-import type { Answer as TakeAnswer } from '../src/node/calls/router/context/request.ts';
 import { takeCall } from '../src/node/calls/router/create-call.ts';
+import type { Call, CallPorts } from '../src/node/calls/router/requests/call.ts';
+import type { Answer as TakeAnswer } from '../src/node/calls/router/requests/request.ts';
 import { ChangeCall } from '../src/node/calls/router/writes/change-call.ts';
 import { isFailure } from '../src/schema/failure.ts';
 import type { Change, FromLeader, Query } from '../src/schema/gen/coordination.ts';

@@ -10,7 +10,7 @@ import { notifyHandler } from '../src/edge/api/notify-handler.ts';
 import { TopologyFeed } from '../src/edge/api/topology.ts';
 import { type WorkPorts, WorkStream } from '../src/edge/api/work-stream.ts';
 import { UnsentBytes } from '../src/edge/limits/unsent-bytes.ts';
-import type { Answer, Request } from '../src/node/calls/router/context/request.ts';
+import type { Answer, Request } from '../src/node/calls/router/requests/request.ts';
 import { Router } from '../src/node/calls/router/router.ts';
 import type { EventSources } from '../src/node/network/event-sources/event-sources.ts';
 import type { Partitions } from '../src/node/network/leader-access.ts';

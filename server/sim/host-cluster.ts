@@ -8,9 +8,9 @@ import type { CallId, GroupId, PartitionId, RouterId } from '../src/base/ids.ts'
 import { stateHashOf } from '../src/core/partition/snapshot/state-hash.ts';
 import { type ChangeStep, Transition } from '../src/core/raft/configuration-change.ts';
 import { noBytes } from '../src/core/raft/message.ts';
-import type { Restore } from '../src/node/replicas/context/host-options.ts';
-import type { Peers } from '../src/node/replicas/context/peers.ts';
 import type { PartitionHost } from '../src/node/replicas/partition-host.ts';
+import type { Restore } from '../src/node/replicas/ports/host-options.ts';
+import type { Peers } from '../src/node/replicas/ports/peers.ts';
 import { bootstrapAll } from '../src/node/replicas/recovery/bootstrap.ts';
 import type { FromLeader } from '../src/schema/gen/coordination.ts';
 import { Prng } from '../test/prng.ts';

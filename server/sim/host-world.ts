@@ -17,8 +17,8 @@ import type {
   Term,
 } from '../src/base/ids.ts';
 import { DroppedSpaces } from '../src/node/calls/router/dropped-spaces.ts';
-import type { HostOptions } from '../src/node/replicas/context/host-options.ts';
 import { PartitionHost } from '../src/node/replicas/partition-host.ts';
+import type { HostOptions } from '../src/node/replicas/ports/host-options.ts';
 import type { RouterPort } from '../src/node/replicas/turn-loop/attached-routers.ts';
 import type { Change, FromLeader, MapOutcome, ToLeader } from '../src/schema/gen/coordination.ts';
 import type { NewTuple, SessionOperation } from '../src/schema/gen/log.ts';

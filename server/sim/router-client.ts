@@ -1,5 +1,5 @@
 /** A client that calls the routers of random gateways, without a connection or an SDK. */
-import type { Answer, Request } from '../src/node/calls/router/context/request.ts';
+import type { Answer, Request } from '../src/node/calls/router/requests/request.ts';
 import type { Prng } from '../test/prng.ts';
 import type { SimGateway } from './gateway.ts';
 import type { RunRecord } from './run-record.ts';

@@ -1,6 +1,6 @@
 /** Decides for a run which tuples go to files. The limits are tiny, so that ordinary tuples do. */
 import { limits } from '../src/base/limits.ts';
-import type { HostOptions } from '../src/node/replicas/context/host-options.ts';
+import type { HostOptions } from '../src/node/replicas/ports/host-options.ts';
 import { Prng } from '../test/prng.ts';
 
 export interface Spilling

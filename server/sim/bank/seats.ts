@@ -3,7 +3,7 @@
  * and turns that hold into a ticket when it completes.
  */
 import { counterOf } from '../../src/base/ids.ts';
-import { waitOfTransaction } from '../../src/node/calls/router/context/request.ts';
+import { waitOfTransaction } from '../../src/node/calls/router/requests/request.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { outcomeOf } from '../router-client.ts';
 import { endOf, placeOf } from '../shop/ends.ts';

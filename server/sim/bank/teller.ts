@@ -11,7 +11,7 @@ import {
   type RequestedChange,
   type RequestedTransaction,
   type RequestedTuple,
-} from '../../src/node/calls/router/context/request.ts';
+} from '../../src/node/calls/router/requests/request.ts';
 import type { Check, Place, ReadId } from '../../src/schema/gen/log.ts';
 import type { StoredTuple, TupleState } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';

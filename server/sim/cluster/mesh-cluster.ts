@@ -17,7 +17,7 @@ import { LoadWatch } from '../../src/node/placement/load-watch.ts';
 import { Reconciler } from '../../src/node/placement/reconciler.ts';
 import { ReplicaLocations } from '../../src/node/placement/replica-locations.ts';
 import { transferLeaderships } from '../../src/node/placement/transfer-leaderships.ts';
-import type { Peers } from '../../src/node/replicas/context/peers.ts';
+import type { Peers } from '../../src/node/replicas/ports/peers.ts';
 import type { GroupPlacement, MapCommand } from '../../src/schema/gen/map.ts';
 import { Cluster, type ClusterParts } from '../partition/cluster.ts';
 import type { ClusterNode } from '../partition/cluster-node.ts';

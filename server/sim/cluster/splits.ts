@@ -6,7 +6,7 @@ import type { ClusterMap } from '../../src/core/cluster/cluster-map.ts';
 import type { Lineage } from '../../src/core/cluster/lineage.ts';
 import { partitionIds } from '../../src/core/cluster/partition-ids.ts';
 import { plainDefinition } from '../../src/core/partition/grid/definition.ts';
-import { RoutedSpace } from '../../src/node/calls/router/context/routing.ts';
+import { RoutedSpace } from '../../src/node/calls/router/routing/routing.ts';
 import type { PartitionHost } from '../../src/node/replicas/partition-host.ts';
 import type { PlanSplit } from '../../src/schema/gen/coordination.ts';
 import type { Cut, Split } from '../../src/schema/gen/map.ts';

@@ -10,8 +10,8 @@ import type { EventSources } from '../../src/node/network/event-sources/event-so
 import type { Partitions } from '../../src/node/network/leader-access.ts';
 import { MapClient } from '../../src/node/network/requests/map-client.ts';
 import type { AnswerTo } from '../../src/node/network/requests/peer-rpc.ts';
-import type { Peers } from '../../src/node/replicas/context/peers.ts';
 import type { PartitionHost } from '../../src/node/replicas/partition-host.ts';
+import type { Peers } from '../../src/node/replicas/ports/peers.ts';
 import type { FromLeader } from '../../src/schema/gen/coordination.ts';
 import type { Prng } from '../../test/prng.ts';
 import { copiesOf } from '../chunks.ts';

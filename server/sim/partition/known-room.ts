@@ -1,5 +1,5 @@
 import type { GroupId } from '../../src/base/ids.ts';
-import type { Peers } from '../../src/node/replicas/context/peers.ts';
+import type { Peers } from '../../src/node/replicas/ports/peers.ts';
 import type { ClusterNode } from './cluster-node.ts';
 
 /** Replaces the mesh: all nodes know at once which nodes are full, and what counts for quotas. */

@@ -1,6 +1,6 @@
 /** The machines of a simulated cluster: how their processes start, pause, fail and end. */
 import type { GroupId } from '../../src/base/ids.ts';
-import type { Bootstrap } from '../../src/node/replicas/context/host-options.ts';
+import type { Bootstrap } from '../../src/node/replicas/ports/host-options.ts';
 import { bootstrapAll } from '../../src/node/replicas/recovery/bootstrap.ts';
 import { Prng } from '../../test/prng.ts';
 import { MeshCluster } from '../cluster/mesh-cluster.ts';

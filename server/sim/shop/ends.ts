@@ -6,7 +6,7 @@ import {
   type SettleItem,
   type SpaceRef,
   transactionOf,
-} from '../../src/node/calls/router/context/request.ts';
+} from '../../src/node/calls/router/requests/request.ts';
 import type { Place } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 

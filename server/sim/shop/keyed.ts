@@ -15,7 +15,7 @@ import {
   type RequestedChange,
   type RequestedTransaction,
   transactionOf,
-} from '../../src/node/calls/router/context/request.ts';
+} from '../../src/node/calls/router/requests/request.ts';
 import type { Definition } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';

@@ -10,7 +10,7 @@ import {
   commitOf,
   type RequestedChange,
   transactionOf,
-} from '../../src/node/calls/router/context/request.ts';
+} from '../../src/node/calls/router/requests/request.ts';
 import type { JobChange, ReadId } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';

@@ -7,7 +7,7 @@ import {
   loggedEventKinds,
   type SpaceEvent,
 } from '../../src/core/partition/events/event-codec.ts';
-import type { Answer, Request } from '../../src/node/calls/router/context/request.ts';
+import type { Answer, Request } from '../../src/node/calls/router/requests/request.ts';
 import type { Prng } from '../../test/prng.ts';
 import { type Books, fieldsOf } from './books.ts';
 import type { ShopAtRest } from './checkers.ts';

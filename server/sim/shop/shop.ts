@@ -7,7 +7,7 @@ import { encodeTemplate, encodeTuple, eventTag, type Value } from '@tuplet/proto
 import { partitionOf, type TupleId } from '../../src/base/ids.ts';
 import { withoutMatches } from '../../src/core/partition/history/block-search.ts';
 import { described } from '../../src/core/partition/jobs/describe-tuples.ts';
-import { commitOf, transactionOf } from '../../src/node/calls/router/context/request.ts';
+import { commitOf, transactionOf } from '../../src/node/calls/router/requests/request.ts';
 import type { PartitionHost } from '../../src/node/replicas/partition-host.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';

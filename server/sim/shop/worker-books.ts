@@ -2,7 +2,7 @@
 
 import { type Assignment, WorkRequest } from '@tuplet/proto/contract';
 import type { SpaceEvent } from '../../src/core/partition/events/event-codec.ts';
-import type { Answer, Request, TakeRequest } from '../../src/node/calls/router/context/request.ts';
+import type { Answer, Request, TakeRequest } from '../../src/node/calls/router/requests/request.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import type { WorkWatch } from '../gateway.ts';
 import type { ShopPlace } from './shop.ts';

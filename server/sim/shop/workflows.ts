@@ -3,7 +3,7 @@
  * so that a sweep removes no job that the other checkers follow.
  */
 import { encodeTemplate, encodeTuple, type MatcherSpec, type Value } from '@tuplet/proto';
-import type { Answer, Request } from '../../src/node/calls/router/context/request.ts';
+import type { Answer, Request } from '../../src/node/calls/router/requests/request.ts';
 import type { JobChange } from '../../src/schema/gen/log.ts';
 import { namesTupleState } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';

@@ -1,5 +1,5 @@
 /** Calls that stay open as long as their gateway lives. A client that polled would hide a lost wake-up. */
-import type { Answer, Request } from '../../src/node/calls/router/context/request.ts';
+import type { Answer, Request } from '../../src/node/calls/router/requests/request.ts';
 import { Prng } from '../../test/prng.ts';
 import { outcomeOf, type RouterPlace } from '../router-client.ts';
 import type { RunRecord } from '../run-record.ts';

@@ -12,7 +12,7 @@ import {
   type RequestedTransaction,
   type RequestedWait,
   waitOfTransaction,
-} from '../../src/node/calls/router/context/request.ts';
+} from '../../src/node/calls/router/requests/request.ts';
 import type { Place, ReadId } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { wallOriginMs } from '../partition/settings.ts';

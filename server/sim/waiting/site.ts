@@ -4,7 +4,7 @@ import {
   commitOf,
   type RequestedChange,
   transactionOf,
-} from '../../src/node/calls/router/context/request.ts';
+} from '../../src/node/calls/router/requests/request.ts';
 import { outcomeOf } from '../router-client.ts';
 import {
   describe,

@@ -33,8 +33,8 @@ import {
   handOverWhile,
   transferLeaderships,
 } from '../node/placement/transfer-leaderships.ts';
-import type { HostOptions } from '../node/replicas/context/host-options.ts';
 import type { PartitionHost } from '../node/replicas/partition-host.ts';
+import type { HostOptions } from '../node/replicas/ports/host-options.ts';
 import { StartError } from '../node/system/start-error.ts';
 import { isNodeKey } from '../schema/checks.ts';
 import type { Hello, JoinRequest } from '../schema/gen/peer.ts';

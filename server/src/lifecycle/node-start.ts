@@ -3,7 +3,7 @@ import { type NodeId, randomId } from '../base/ids.ts';
 import { askToJoin } from '../node/network/connections/join-request.ts';
 import type { PeerAddresses } from '../node/network/connections/peer-links.ts';
 import type { PeerCredentials } from '../node/network/tls/peer-credentials.ts';
-import type { Bootstrap } from '../node/replicas/context/host-options.ts';
+import type { Bootstrap } from '../node/replicas/ports/host-options.ts';
 import { initialMemberAt, lone } from '../node/replicas/recovery/bootstrap.ts';
 import { StartError } from '../node/system/start-error.ts';
 import { type InitialMemberKey, readNodeIdentity } from './identity.ts';

@@ -32,8 +32,8 @@ import {
   type WithoutTls,
 } from '../node/network/tls/peer-credentials.ts';
 import { TagArranger } from '../node/placement/tag-arranger.ts';
-import type { HostOptions, Restore } from '../node/replicas/context/host-options.ts';
 import { PartitionHost } from '../node/replicas/partition-host.ts';
+import type { HostOptions, Restore } from '../node/replicas/ports/host-options.ts';
 import { logSegmentBytes } from '../node/storage/write-ahead-log.ts';
 import { checkAddresses } from '../node/system/check-addresses.ts';
 import { checkFolder } from '../node/system/check-folder.ts';

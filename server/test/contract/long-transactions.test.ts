@@ -2,7 +2,7 @@
 import { t as m, type Space, type Transaction } from '@tuplet/client';
 import test from 'ava';
 import { Plan } from '../../src/core/partition/transactions/plan.ts';
-import { requestBytes } from '../../src/node/calls/router/context/request.ts';
+import { requestBytes } from '../../src/node/calls/router/requests/request.ts';
 import { Router } from '../../src/node/calls/router/router.ts';
 import { Prng } from '../prng.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';

@@ -4,7 +4,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import type { Lineage } from '../../src/core/cluster/lineage.ts';
 import type { RunningNode } from '../../src/lifecycle/node.ts';
-import { RoutedSpace } from '../../src/node/calls/router/context/routing.ts';
+import { RoutedSpace } from '../../src/node/calls/router/routing/routing.ts';
 import type { PlanSplit } from '../../src/schema/gen/coordination.ts';
 import type { MapCommand } from '../../src/schema/gen/map.ts';
 import { wholeTagsCut } from './cuts.ts';

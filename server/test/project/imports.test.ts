@@ -44,9 +44,9 @@ const layers = {
   'server/src/node': 'system storage replicas network calls placement',
   'server/src/edge': 'access codecs limits api admin gateway monitoring',
   'server/src/core/partition':
-    'store events tuples sessions history jobs grid transactions splits . snapshot',
+    'store events tuples sessions history jobs grid transactions splits migration . snapshot',
   'server/src/core/partition-leader':
-    'search wait-queue context sessions tuples events jobs definitions waiting-transactions inspection transactions splits .',
+    'gate search wait-queue context sessions tuples events jobs definitions waiting-transactions inspection transactions splits .',
 };
 
 for (const [folder, names] of Object.entries(layers))

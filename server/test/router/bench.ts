@@ -14,7 +14,7 @@ import {
   type TupleId,
 } from '../../src/base/ids.ts';
 import { Lineage } from '../../src/core/cluster/lineage.ts';
-import type { Answer } from '../../src/node/calls/router/context/request.ts';
+import type { Answer } from '../../src/node/calls/router/requests/request.ts';
 import { Router, type RouterLimits } from '../../src/node/calls/router/router.ts';
 import type { SessionOwner } from '../../src/node/calls/router/sessions/session-owner.ts';
 import type { Partitions } from '../../src/node/network/leader-access.ts';

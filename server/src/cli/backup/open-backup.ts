@@ -12,7 +12,7 @@ import type { PartitionId } from '../../base/ids.ts';
 import { decodeMessage } from '../../base/wire-fields.ts';
 import { Lineage } from '../../core/cluster/lineage.ts';
 import { TupleReader } from '../../core/partition/snapshot/tuple-reader.ts';
-import type { Restore } from '../../node/replicas/context/host-options.ts';
+import type { Restore } from '../../node/replicas/ports/host-options.ts';
 import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';
 import { decodeManifest, type GroupFile, type Manifest, manifestName } from './manifest.ts';
 import { restoredMapOf } from './restored-map.ts';

@@ -3,7 +3,7 @@ import type { Clock } from '../../base/environment.ts';
 import type { SpaceId } from '../../base/ids.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
 import { budgetBytesMin } from '../../core/partition-leader/context/space-budgets.ts';
-import { Account } from '../../node/calls/router/context/user-account.ts';
+import { Account } from '../../node/calls/router/requests/user-account.ts';
 import { covers, type Permissions } from './users-and-roles.ts';
 
 /**

@@ -12,8 +12,8 @@ import type {
   RequestedChange,
   RequestedTransaction,
   SpaceRef,
-} from '../../node/calls/router/context/request.ts';
-import type { Account } from '../../node/calls/router/context/user-account.ts';
+} from '../../node/calls/router/requests/request.ts';
+import type { Account } from '../../node/calls/router/requests/user-account.ts';
 import { SessionOwner } from '../../node/calls/router/sessions/session-owner.ts';
 import type { Failure } from '../../schema/failure.ts';
 import type { Place } from '../../schema/gen/log.ts';

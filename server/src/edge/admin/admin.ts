@@ -13,9 +13,9 @@ import {
 import * as contract from '@tuplet/proto/contract';
 import type { Lineage } from '../../core/cluster/lineage.ts';
 import { failuresMaxOf, withHistoryOf } from '../../core/cluster/space-checks.ts';
-import type { Answer } from '../../node/calls/router/context/request.ts';
-import type { SpaceDirectory } from '../../node/calls/router/context/routing.ts';
+import type { Answer } from '../../node/calls/router/requests/request.ts';
 import type { Router } from '../../node/calls/router/router.ts';
+import type { SpaceDirectory } from '../../node/calls/router/routing/routing.ts';
 import type { MapPort } from '../../node/replicas/raft-groups/map-port.ts';
 import { type Failure, invalid, isFailure, noSpace } from '../../schema/failure.ts';
 import type { SpaceQuotas, SpaceRecord, SpaceSettings } from '../../schema/gen/map.ts';

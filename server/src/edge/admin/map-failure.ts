@@ -1,7 +1,7 @@
 /** Reads and changes the cluster map, and converts rejected changes into errors for the caller. */
 
 import type { ErrorReason } from '@tuplet/proto';
-import type { SpaceDirectory } from '../../node/calls/router/context/routing.ts';
+import type { SpaceDirectory } from '../../node/calls/router/routing/routing.ts';
 import type { MapPort } from '../../node/replicas/raft-groups/map-port.ts';
 import { type Failure, invalid, noMapLeader } from '../../schema/failure.ts';
 import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';

@@ -5,7 +5,7 @@ import type * as contract from '@tuplet/proto/contract';
 import type { Cancel } from '../../base/environment.ts';
 import type { NodeId, PartitionId } from '../../base/ids.ts';
 import { memoryBlocker } from '../../core/cluster/plan-splits.ts';
-import type { RoutedSpace } from '../../node/calls/router/context/routing.ts';
+import type { RoutedSpace } from '../../node/calls/router/routing/routing.ts';
 import { invalid, isFailure, noLeader } from '../../schema/failure.ts';
 import type { NodeStatus, PlanSplit } from '../../schema/gen/coordination.ts';
 import type { Cut, Split } from '../../schema/gen/map.ts';

@@ -9,7 +9,7 @@ import { SessionService, WorkerService } from '@tuplet/proto/contract';
 import { http2Stream } from '@tuplet/proto/grpc-internals';
 import type { Cancel } from '../../base/environment.ts';
 import { nameBytesMax } from '../../base/limits.ts';
-import type { Request } from '../../node/calls/router/context/request.ts';
+import type { Request } from '../../node/calls/router/requests/request.ts';
 import type { GrpcCall } from '../../node/network/connections/raw-grpc-calls.ts';
 import { type Failure, isFailure } from '../../schema/failure.ts';
 import type { AdmittedCall } from '../access/access-control.ts';

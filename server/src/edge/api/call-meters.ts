@@ -4,7 +4,7 @@ import { errorRows, GrpcCode } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { Durations } from '../../base/duration-histogram.ts';
 import type { Clock } from '../../base/environment.ts';
-import type { Answer } from '../../node/calls/router/context/request.ts';
+import type { Answer } from '../../node/calls/router/requests/request.ts';
 import { isFailure } from '../../schema/failure.ts';
 import type { MethodName } from '../access/method-rights.ts';
 

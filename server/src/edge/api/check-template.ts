@@ -1,7 +1,7 @@
 /** Checks the templates of Notify and SearchHistory against named fields, which only leaders know. */
 
-import type { SpaceRef } from '../../node/calls/router/context/request.ts';
 import { fieldChecks, isMismatch } from '../../node/calls/router/procedures/check-fields.ts';
+import type { SpaceRef } from '../../node/calls/router/requests/request.ts';
 import type { Router } from '../../node/calls/router/router.ts';
 import { type Failure, isFailure } from '../../schema/failure.ts';
 

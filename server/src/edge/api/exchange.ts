@@ -8,7 +8,7 @@ import type {
   AnswerListener,
   Delivery,
   Success,
-} from '../../node/calls/router/context/request.ts';
+} from '../../node/calls/router/requests/request.ts';
 import type { Router } from '../../node/calls/router/router.ts';
 import { aborted, type Failure, isFailure } from '../../schema/failure.ts';
 import type { Caller } from '../access/caller-rights.ts';

@@ -14,8 +14,8 @@ import {
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import type { HistoryPage, PageRequest } from '../../node/calls/history-page.ts';
-import { queryFingerprint } from '../../node/calls/router/context/cursors.ts';
-import type { RoutedSpace, SpaceDirectory } from '../../node/calls/router/context/routing.ts';
+import { queryFingerprint } from '../../node/calls/router/routing/cursors.ts';
+import type { RoutedSpace, SpaceDirectory } from '../../node/calls/router/routing/routing.ts';
 import { type Failure, isFailure, partlyDone } from '../../schema/failure.ts';
 import type { HistoryQuery } from '../../schema/gen/coordination.ts';
 import type { FinishedJob, JobOutcome } from '../../schema/gen/results.ts';

@@ -3,7 +3,7 @@
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import { releaseRequestParts } from '@tuplet/proto/grpc-internals';
 import type { CallId } from '../../base/ids.ts';
-import type { Answer, Delivery, Request } from '../../node/calls/router/context/request.ts';
+import type { Answer, Delivery, Request } from '../../node/calls/router/requests/request.ts';
 import type { Router } from '../../node/calls/router/router.ts';
 import { aborted, type Failure, isFailure } from '../../schema/failure.ts';
 import type { RouterCall } from '../codecs/decode.ts';

@@ -17,8 +17,8 @@ import {
   type RequestedTuple,
   type SpaceRef,
   shortened,
-} from '../../node/calls/router/context/request.ts';
-import { digestOf, storedRequestId } from '../../node/calls/router/context/request-digest.ts';
+} from '../../node/calls/router/requests/request.ts';
+import { digestOf, storedRequestId } from '../../node/calls/router/requests/request-digest.ts';
 import { toByteString } from '../../schema/fields.ts';
 import type { ClaimKey, Step, StepWait } from '../../schema/gen/log.ts';
 import { checkCount, checkLength, checkSize, durationMs, reject } from './rejected.ts';

@@ -10,7 +10,7 @@ import type {
   RequestedChange,
   RequestedTransaction,
   SpaceRef,
-} from '../../node/calls/router/context/request.ts';
+} from '../../node/calls/router/requests/request.ts';
 import type { FieldValue } from '../../schema/gen/log.ts';
 import {
   decodeCheck,

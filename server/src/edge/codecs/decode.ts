@@ -47,7 +47,7 @@ import {
   shortened,
   type TakeRequest,
   waitOfTransaction,
-} from '../../node/calls/router/context/request.ts';
+} from '../../node/calls/router/requests/request.ts';
 import { textLengthMax } from '../../node/calls/schedules/schedule.ts';
 import type { JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { describeRejection } from '../../schema/rejections.ts';

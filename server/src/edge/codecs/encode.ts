@@ -8,7 +8,7 @@ import type {
   ReaderSummary,
   Success,
   WaitQueueListing,
-} from '../../node/calls/router/context/request.ts';
+} from '../../node/calls/router/requests/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
 import type { ListedWaiter } from '../../schema/gen/coordination.ts';
 import type { StepWait } from '../../schema/gen/log.ts';

@@ -11,7 +11,7 @@ import {
   statusOf as wireStatusOf,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { rejectedArgument } from '../../node/calls/router/context/routing.ts';
+import { rejectedArgument } from '../../node/calls/router/routing/routing.ts';
 import type { Failure } from '../../schema/failure.ts';
 import { encodePlace } from './check-codec.ts';
 import { RejectedError } from './rejected.ts';

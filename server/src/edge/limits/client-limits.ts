@@ -1,6 +1,6 @@
 import type { SessionId } from '../../base/ids.ts';
-import type { AnswerListener, Request } from '../../node/calls/router/context/request.ts';
-import type { Account } from '../../node/calls/router/context/user-account.ts';
+import type { AnswerListener, Request } from '../../node/calls/router/requests/request.ts';
+import type { Account } from '../../node/calls/router/requests/user-account.ts';
 import type { Failure } from '../../schema/failure.ts';
 import type { Caller } from '../access/caller-rights.ts';
 import { RejectedError } from '../codecs/rejected.ts';

@@ -4,7 +4,7 @@ import { NumberMap } from '@tuplet/proto';
 import { nameBytesMax } from '../../base/limits.ts';
 import { definitionBytes } from '../../core/partition/grid/definition.ts';
 import { contentBytes } from '../../core/partition/jobs/describe-tuples.ts';
-import type { Answer, WaitQueueListing } from '../../node/calls/router/context/request.ts';
+import type { Answer, WaitQueueListing } from '../../node/calls/router/requests/request.ts';
 import type { RouterCall } from '../codecs/decode.ts';
 
 /** Overhead of a reply, and of each tuple in it, in bytes. */

@@ -6,7 +6,7 @@ import type { ServerHttp2Stream } from 'node:http2';
 import type { Metadata } from '@grpc/grpc-js';
 import { http2Stream, takeOverReading } from '@tuplet/proto/grpc-internals';
 import { grpcMessageBytesMax } from '../../base/limits.ts';
-import type { Account, Use } from '../../node/calls/router/context/user-account.ts';
+import type { Account, Use } from '../../node/calls/router/requests/user-account.ts';
 import type { GrpcCall } from '../../node/network/connections/raw-grpc-calls.ts';
 import type { Failure } from '../../schema/failure.ts';
 

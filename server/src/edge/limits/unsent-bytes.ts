@@ -1,4 +1,4 @@
-import type { Account, Priority } from '../../node/calls/router/context/user-account.ts';
+import type { Account, Priority } from '../../node/calls/router/requests/user-account.ts';
 import type { Failure } from '../../schema/failure.ts';
 import type { Caller } from '../access/caller-rights.ts';
 

@@ -1,5 +1,5 @@
 import { Durations } from '../../base/duration-histogram.ts';
-import type { Request } from '../../node/calls/router/context/request.ts';
+import type { Request } from '../../node/calls/router/requests/request.ts';
 import type { CallDurations } from '../../schema/gen/coordination.ts';
 
 /** Upper bounds in seconds. Each is twice the one before, so that reports need no list of them. */

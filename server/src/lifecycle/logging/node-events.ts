@@ -8,7 +8,7 @@ import { Role } from '../../core/raft/state.ts';
 import type { GatewayOptions } from '../../edge/gateway/gateway.ts';
 import type { Alarm, AlarmKind } from '../../edge/monitoring/alarms.ts';
 import type { Rejection } from '../../node/network/connections/handshake.ts';
-import type { HostEvent } from '../../node/replicas/context/host-event.ts';
+import type { HostEvent } from '../../node/replicas/ports/host-event.ts';
 import type { RestoredMap } from '../../schema/gen/map.ts';
 import { LogRateLimit } from './rate-limit.ts';
 

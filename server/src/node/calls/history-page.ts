@@ -14,7 +14,7 @@ import type {
 } from '../../schema/gen/coordination.ts';
 import type { FinishedJob } from '../../schema/gen/results.ts';
 import type { PeerRpc } from '../network/requests/peer-rpc.ts';
-import { cursorInvalid } from './router/context/cursors.ts';
+import { cursorInvalid } from './router/routing/cursors.ts';
 
 /** Maximum size of the jobs of a page, in bytes. A larger job is alone on its page. */
 const pageBytes = 512 * 1_024;

@@ -29,6 +29,8 @@ import { isFailure } from '../../schema/failure.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { MapPort } from '../replicas/raft-groups/map-port.ts';
+import { isMismatch } from './router/procedures/check-fields.ts';
+import { isConflict } from './router/procedures/procedure.ts';
 import {
   type Answer,
   type AnswerListener,
@@ -38,9 +40,7 @@ import {
   type RequestedTuple,
   type SpaceRef,
   transactionOf,
-} from './router/context/request.ts';
-import { isMismatch } from './router/procedures/check-fields.ts';
-import { isConflict } from './router/procedures/procedure.ts';
+} from './router/requests/request.ts';
 import type { Router } from './router/router.ts';
 import { nextRunMs, problemIn, scheduleOf } from './schedules/schedule.ts';
 

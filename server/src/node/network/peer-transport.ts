@@ -28,8 +28,8 @@ import {
 } from '../../schema/gen/coordination.ts';
 import { writeMapCommand } from '../../schema/gen/map.ts';
 import { levelProblem } from '../../schema/levels.ts';
-import type { Peers } from '../replicas/context/peers.ts';
 import type { PartitionHost } from '../replicas/partition-host.ts';
+import type { Peers } from '../replicas/ports/peers.ts';
 import { BatchWriter, readBatch } from './codecs/batch.ts';
 import { readCoordinationItems } from './codecs/coordination-batch.ts';
 import type { Envelope } from './codecs/envelope.ts';

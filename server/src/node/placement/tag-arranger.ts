@@ -4,8 +4,8 @@ import type { Cancel } from '../../base/environment.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { spreadPrefix } from '../../core/cluster/plan-merges.ts';
 import type { MapCommand, Split } from '../../schema/gen/map.ts';
-import { RoutedSpace } from '../calls/router/context/routing.ts';
 import type { Arranged, Arranger } from '../calls/router/definitions/arrange-call.ts';
+import { RoutedSpace } from '../calls/router/routing/routing.ts';
 import type { Partitions } from '../network/leader-access.ts';
 import type { PeerTransport } from '../network/peer-transport.ts';
 

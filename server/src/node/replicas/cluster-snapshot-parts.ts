@@ -3,7 +3,7 @@ import type { PartitionId, Term } from '../../base/ids.ts';
 import type { SnapshotBegun } from '../../schema/gen/coordination.ts';
 import type { OpenSnapshot } from '../storage/open-snapshot.ts';
 import type { Storage } from '../storage/storage.ts';
-import type { HostLife } from './context/host-life.ts';
+import type { HostLife } from './ports/host-life.ts';
 import type { Groups } from './raft-groups/groups.ts';
 import { wholeChunks } from './snapshots/snapshot-records.ts';
 import type { Snapshotter } from './snapshots/snapshotter.ts';

@@ -1,7 +1,7 @@
 import type { PartitionId } from '../../base/ids.ts';
 import type { Storage } from '../storage/storage.ts';
-import type { HostLife } from './context/host-life.ts';
 import type { GroupMaker, GroupStart } from './group-maker.ts';
+import type { HostLife } from './ports/host-life.ts';
 import { noPast } from './raft-groups/group.ts';
 import type { Groups } from './raft-groups/groups.ts';
 import type { PartitionGroup } from './raft-groups/partition-group.ts';

@@ -22,7 +22,7 @@ import { adding, BareClient, committing, methods } from '../../../../test/gatewa
 import { type SecuredNode, startSecured } from '../../../../test/gateway/secured.ts';
 import { Prng } from '../../../../test/prng.ts';
 import { any, template } from '../../../../test/router/bench.ts';
-import { Account } from '../../../node/calls/router/context/user-account.ts';
+import { Account } from '../../../node/calls/router/requests/user-account.ts';
 
 const mebibyte = 2 ** 20;
 const rights = ['read', 'write', 'take', 'notify'] as const;

@@ -5,7 +5,7 @@ import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { tuple } from '../../../../test/router/bench.ts';
 import type { PartitionId } from '../../../base/ids.ts';
-import type { Answer, AnswerListener } from '../../../node/calls/router/context/request.ts';
+import type { Answer, AnswerListener } from '../../../node/calls/router/requests/request.ts';
 import type { Router } from '../../../node/calls/router/router.ts';
 import { hostClock } from '../../../node/system/clock.ts';
 import { Exchange, type ExchangeStream } from '../exchange.ts';

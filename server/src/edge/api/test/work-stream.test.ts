@@ -4,7 +4,7 @@ import { EventEmitter } from 'node:events';
 import { WorkRequest } from '@tuplet/proto/contract';
 import test from 'ava';
 import { Lineage } from '../../../core/cluster/lineage.ts';
-import type { AnswerListener, Request } from '../../../node/calls/router/context/request.ts';
+import type { AnswerListener, Request } from '../../../node/calls/router/requests/request.ts';
 import { WorkStream } from '../work-stream.ts';
 
 function resume(sessions: readonly number[], slices?: object) {

@@ -6,7 +6,7 @@ import { beforeMerge } from '../../../core/partition/splits/family.ts';
 import type { Cut, Merge, Split } from '../../../schema/gen/map.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { EventReader } from '../../network/event-sources/event-sources.ts';
-import type { RoutedSpace } from '../router/context/routing.ts';
+import type { RoutedSpace } from '../router/routing/routing.ts';
 import { type Branch, type CursorPlace, type Side, sidesMax } from './cursor.ts';
 
 export class Relatives {

@@ -20,9 +20,9 @@ import type {
   EventSources,
   EventsBounds,
 } from '../../network/event-sources/event-sources.ts';
-import { cursorInvalid, queryFingerprint } from '../router/context/cursors.ts';
-import type { SpaceRef } from '../router/context/request.ts';
-import type { SpaceDirectory } from '../router/context/routing.ts';
+import type { SpaceRef } from '../router/requests/request.ts';
+import { cursorInvalid, queryFingerprint } from '../router/routing/cursors.ts';
+import type { SpaceDirectory } from '../router/routing/routing.ts';
 import { type CursorPlace, decodeCursor, isLost, type Starts } from './cursor.ts';
 import { placeAtBirth, Relatives } from './follow-splits.ts';
 import {

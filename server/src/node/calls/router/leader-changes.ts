@@ -1,5 +1,5 @@
 import type { CallId, PartitionId, Term } from '../../../base/ids.ts';
-import type { Call } from './context/call.ts';
+import type { Call } from './requests/call.ts';
 
 /** Functions of the router that `LeaderChanges` uses. */
 interface LeaderChangesPorts {

@@ -1,6 +1,6 @@
 import type { CallId } from '../../../base/ids.ts';
 import type { Failure } from '../../../schema/failure.ts';
-import type { Call, CallPorts } from './context/call.ts';
+import type { Call, CallPorts } from './requests/call.ts';
 
 /**
  * A placeholder for a call whose space is not in this node's map, or whose session may belong to

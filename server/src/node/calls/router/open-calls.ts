@@ -1,9 +1,9 @@
 import { NumberMap, type Template } from '@tuplet/proto';
 import type { CallId, SpaceId } from '../../../base/ids.ts';
 import type { Failure } from '../../../schema/failure.ts';
-import type { Call } from './context/call.ts';
-import type { AnswerListener, Request } from './context/request.ts';
-import type { Account, Use } from './context/user-account.ts';
+import type { Call } from './requests/call.ts';
+import type { AnswerListener, Request } from './requests/request.ts';
+import type { Account, Use } from './requests/user-account.ts';
 
 /** How many groups of waiting calls a node reports to operators, the oldest first. */
 const waitingGroupsMax = 100;

@@ -31,17 +31,6 @@ import {
 } from '../../../schema/failure.ts';
 import type { FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { Partitions } from '../../network/leader-access.ts';
-import type { Call } from './context/call.ts';
-import {
-  type Answer,
-  type AnswerListener,
-  type Request,
-  requestBytes,
-  requestWork,
-} from './context/request.ts';
-import { digestOf } from './context/request-digest.ts';
-import { SpaceDirectory } from './context/routing.ts';
-import type { Priority, Use } from './context/user-account.ts';
 import { type CallMaker, makeCall } from './create-call.ts';
 import type { Arranger } from './definitions/arrange-call.ts';
 import { LeaderChanges } from './leader-changes.ts';
@@ -50,6 +39,17 @@ import { type OpenCall, OpenCalls, type WaitingGroup } from './open-calls.ts';
 import { failureOfStep } from './procedures/finish-step.ts';
 import { ProcedureCall, ProcedureSteps } from './procedures/procedure.ts';
 import { SearchCall } from './reads/search-call.ts';
+import type { Call } from './requests/call.ts';
+import {
+  type Answer,
+  type AnswerListener,
+  type Request,
+  requestBytes,
+  requestWork,
+} from './requests/request.ts';
+import { digestOf } from './requests/request-digest.ts';
+import type { Priority, Use } from './requests/user-account.ts';
+import { SpaceDirectory } from './routing/routing.ts';
 import { NodeSessions } from './sessions/node-sessions.ts';
 import type { SessionOwner } from './sessions/session-owner.ts';
 

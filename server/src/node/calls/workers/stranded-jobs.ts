@@ -30,8 +30,8 @@ import {
 import { flatMap } from '../../../base/flat-map.ts';
 import { templateOf } from '../../../core/partition/jobs/wait-table.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
-import type { Target } from '../router/context/routing.ts';
 import { overflowText } from '../router/procedures/readers.ts';
+import type { Target } from '../router/routing/routing.ts';
 import type { WorkerContext } from './worker-context.ts';
 
 const firstCheckMs = 10_000;

@@ -7,7 +7,7 @@ import { originOf, type PartitionId, type SessionId, type TupleId } from '../../
 import { rootOf } from '../../../core/cluster/lineage.ts';
 import type { Failure } from '../../../schema/failure.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
-import type { Receipt } from '../router/context/request.ts';
+import type { Receipt } from '../router/requests/request.ts';
 import { ProxySession, type ProxySessionPorts } from '../router/sessions/proxy-session.ts';
 import type { TakenClaim } from './messages.ts';
 import type { WorkerContext } from './worker-context.ts';

@@ -7,7 +7,7 @@ import { type Configuration, votersOf } from '../../../core/raft/configuration.t
 import { entriesBytes, type Message } from '../../../core/raft/message.ts';
 import type { RaftStatus } from '../../../core/raft/raft-node.ts';
 import type { Full } from '../../../schema/gen/coordination.ts';
-import type { Peers } from '../context/peers.ts';
+import type { Peers } from '../ports/peers.ts';
 
 /**
  * If fewer log segments are free, followers on a full disk store no old entries, even if their

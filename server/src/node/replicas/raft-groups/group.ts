@@ -14,10 +14,10 @@ import {
   noBytes,
 } from '../../../core/raft/message.ts';
 import { LevelTooLow, levels } from '../../../schema/levels.ts';
-import type { Slice } from '../context/turn-slice.ts';
 import type { Payloads } from './payloads.ts';
 import type { Replica } from './replica.ts';
 import { TimestampClock } from './timestamp-clock.ts';
+import type { Slice } from './turn-slice.ts';
 
 /**
  * How long a leader waits for entries in flight before it hands over its leadership, in ms. Several

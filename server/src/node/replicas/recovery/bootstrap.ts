@@ -12,7 +12,7 @@ import { Entry, EntryKind, noBytes } from '../../../core/raft/message.ts';
 import type { InitialMember } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
 import type { LogWrite } from '../../storage/entry.ts';
-import type { Bootstrap } from '../context/host-options.ts';
+import type { Bootstrap } from '../ports/host-options.ts';
 import { type GroupPast, noPast } from '../raft-groups/group.ts';
 import type { ReplicaStart } from '../raft-groups/replica.ts';
 

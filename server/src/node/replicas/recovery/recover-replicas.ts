@@ -34,11 +34,11 @@ import { snapshotName } from '../../storage/snapshots.ts';
 import { Storage, type StorageOptions } from '../../storage/storage.ts';
 import type { KeptGroup } from '../../storage/survey-folder.ts';
 import { StartError } from '../../system/start-error.ts';
-import { Slice } from '../context/turn-slice.ts';
 import { applyOrStop } from '../raft-groups/failed-entries.ts';
 import { type GroupPast, noPast } from '../raft-groups/group.ts';
 import type { ReplicaStart } from '../raft-groups/replica.ts';
 import { configurationAfter } from '../raft-groups/replica.ts';
+import { Slice } from '../raft-groups/turn-slice.ts';
 import { snapshotTailShare } from '../snapshots/snapshotter.ts';
 import { findSkips, needsHost } from './peek-entries.ts';
 

@@ -18,7 +18,7 @@ import { FileWriter } from '../../storage/file-store.ts';
 import type { SnapshotOrigin } from '../../storage/snapshot-file.ts';
 import type { Storage } from '../../storage/storage.ts';
 import { StartError } from '../../system/start-error.ts';
-import type { Restore } from '../context/host-options.ts';
+import type { Restore } from '../ports/host-options.ts';
 import { type GroupPast, noPast } from '../raft-groups/group.ts';
 import type { ReplicaStart } from '../raft-groups/replica.ts';
 import { withAddresses } from '../snapshots/snapshot-records.ts';

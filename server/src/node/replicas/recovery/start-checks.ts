@@ -3,7 +3,7 @@ import { blockCount } from '@tuplet/proto';
 import { mapGroup } from '../../../core/cluster/placement-table.ts';
 import { isAlone, membersOf } from '../../../core/raft/configuration.ts';
 import { StartError } from '../../system/start-error.ts';
-import type { HostOptions } from '../context/host-options.ts';
+import type { HostOptions } from '../ports/host-options.ts';
 import type { RecoveredState } from './recover-replicas.ts';
 import { isUnrestored } from './restore-replica.ts';
 

@@ -5,8 +5,8 @@
 import type { Cancel, Clock } from '../../../base/environment.ts';
 import { FileDamaged, SnapshotDamaged } from '../../storage/damage.ts';
 import type { Storage } from '../../storage/storage.ts';
-import type { HostLife } from '../context/host-life.ts';
-import type { HostOptions } from '../context/host-options.ts';
+import type { HostLife } from '../ports/host-life.ts';
+import type { HostOptions } from '../ports/host-options.ts';
 import type { AnyGroup, Groups } from '../raft-groups/groups.ts';
 import type { PartitionGroup } from '../raft-groups/partition-group.ts';
 import { spilledIn } from './file-records.ts';

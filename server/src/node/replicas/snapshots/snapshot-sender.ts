@@ -4,8 +4,8 @@ import { Message, MessageKind } from '../../../core/raft/message.ts';
 import type { ReplicaStatus } from '../../../schema/gen/coordination.ts';
 import type { FileStore } from '../../storage/file-store.ts';
 import type { SnapshotStore } from '../../storage/snapshots.ts';
-import type { HostOptions } from '../context/host-options.ts';
-import type { Peers } from '../context/peers.ts';
+import type { HostOptions } from '../ports/host-options.ts';
+import type { Peers } from '../ports/peers.ts';
 import type { AnyGroup } from '../raft-groups/groups.ts';
 import { type AppliedThere, withRecords } from './snapshot-records.ts';
 

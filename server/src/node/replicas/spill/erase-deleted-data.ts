@@ -10,8 +10,8 @@ import type { PartitionId } from '../../../base/ids.ts';
 import type { Block, BlockPlace } from '../../../core/partition/history/space-history.ts';
 import type { FileWriter, StoredFile } from '../../storage/file-store.ts';
 import type { Storage } from '../../storage/storage.ts';
-import type { HostLife } from '../context/host-life.ts';
-import type { HostOptions } from '../context/host-options.ts';
+import type { HostLife } from '../ports/host-life.ts';
+import type { HostOptions } from '../ports/host-options.ts';
 import type { AnyGroup, Groups } from '../raft-groups/groups.ts';
 import type { PartitionGroup } from '../raft-groups/partition-group.ts';
 

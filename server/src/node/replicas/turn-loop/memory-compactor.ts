@@ -1,7 +1,7 @@
 import { assert } from '../../../base/assert.ts';
 import type { Clock } from '../../../base/environment.ts';
 import { tickMs } from '../../../base/limits.ts';
-import { Slice } from '../context/turn-slice.ts';
+import { Slice } from '../raft-groups/turn-slice.ts';
 
 /**
  * Maximum time per tick for freeing the memory of removed tuples, in ms. A tenth of a tick on a

@@ -3,7 +3,7 @@ import { Prng } from '../../../../../test/prng.ts';
 import { present } from '../../../../base/assert.ts';
 import type { Cut, Merge, Split } from '../../../../schema/gen/map.ts';
 import type { StoredTuple } from '../../../../schema/gen/results.ts';
-import type { RoutedSpace } from '../../router/context/routing.ts';
+import type { RoutedSpace } from '../../router/routing/routing.ts';
 import { type CursorPlace, decodeCursor, encodeCursor } from '../cursor.ts';
 import { afterMerge, placeAtBirth, Relatives } from '../follow-splits.ts';
 

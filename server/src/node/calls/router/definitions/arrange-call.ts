@@ -1,9 +1,9 @@
 /** Merges the partitions of a tag, or splits it. Only `define` makes this call. */
 import type { Value } from '@tuplet/proto';
 import type { CallId } from '../../../../base/ids.ts';
-import type { Call, CallPorts } from '../context/call.ts';
-import type { Answer, ArrangeRequest } from '../context/request.ts';
-import type { RoutedSpace } from '../context/routing.ts';
+import type { Call, CallPorts } from '../requests/call.ts';
+import type { Answer, ArrangeRequest } from '../requests/request.ts';
+import type { RoutedSpace } from '../routing/routing.ts';
 
 /** `busy`: the attempts have failed, but a later one can succeed. */
 export type Arranged = 'done' | 'busy' | 'too-large';

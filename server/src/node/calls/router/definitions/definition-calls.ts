@@ -19,12 +19,12 @@ import type {
 } from '../../../../schema/gen/coordination.ts';
 import type { Definition } from '../../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../../schema/gen/results.ts';
-import type { Call, CallPorts } from '../context/call.ts';
-import { RepeatableCall } from '../context/repeatable-call.ts';
-import type { Answer, DefineRequest, GetRequest } from '../context/request.ts';
-import type { RoutedSpace } from '../context/routing.ts';
 import { SearchCall } from '../reads/search-call.ts';
 import type { TransactionRead } from '../reads/transaction-read.ts';
+import type { Call, CallPorts } from '../requests/call.ts';
+import { RepeatableCall } from '../requests/repeatable-call.ts';
+import type { Answer, DefineRequest, GetRequest } from '../requests/request.ts';
+import type { RoutedSpace } from '../routing/routing.ts';
 
 /** Sends a definition to the partitions of its tags, or without one lists those of some partitions. */
 export class DefinitionsCall extends RepeatableCall {

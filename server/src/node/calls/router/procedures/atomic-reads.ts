@@ -1,6 +1,6 @@
 /** Reads and counts the tuples of several partitions at one instant (protocol T8). */
 import { isFailure } from '../../../../schema/failure.ts';
-import type { Answer, CountRequest, GetRequest, ReadRequest } from '../context/request.ts';
+import type { Answer, CountRequest, GetRequest, ReadRequest } from '../requests/request.ts';
 import { type OwnTransaction, readsOf } from './own-transaction.ts';
 import { type Calls, isConflict, perform } from './procedure.ts';
 

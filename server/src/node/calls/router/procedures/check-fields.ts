@@ -1,8 +1,8 @@
 /** Lets the leaders check a template that they would otherwise not see (semantics 7.16). */
 import { fixedValue } from '@tuplet/proto';
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
-import type { Answer, ChangeJobsRequest, Request } from '../context/request.ts';
-import type { RoutedSpace } from '../context/routing.ts';
+import type { Answer, ChangeJobsRequest, Request } from '../requests/request.ts';
+import type { RoutedSpace } from '../routing/routing.ts';
 import { type Calls, perform } from './procedure.ts';
 
 /** A count of no states, which searches nothing. The list is empty unless the template has a plain tag. */

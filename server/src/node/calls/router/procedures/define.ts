@@ -1,8 +1,8 @@
 /** Sets a definition, and first merges its tag if the definition needs that (semantics 6.19). */
 import { errorRow } from '@tuplet/proto';
 import { isFailure, partlyDone } from '../../../../schema/failure.ts';
-import type { Answer, DefineRequest } from '../context/request.ts';
-import type { RoutedSpace } from '../context/routing.ts';
+import type { Answer, DefineRequest } from '../requests/request.ts';
+import type { RoutedSpace } from '../routing/routing.ts';
 import { type Calls, perform } from './procedure.ts';
 
 /** The tag can split again before it has its definition. */

@@ -7,7 +7,7 @@ import { type Failure, invalid, isFailure } from '../../../../schema/failure.ts'
 import { fromByteString } from '../../../../schema/fields.ts';
 import type { StepDue, StepFailed } from '../../../../schema/gen/coordination.ts';
 import type { Need, ReadId } from '../../../../schema/gen/log.ts';
-import { type Answer, commitOf, type RequestedChange } from '../context/request.ts';
+import { type Answer, commitOf, type RequestedChange } from '../requests/request.ts';
 import { type OwnTransaction, readsOf } from './own-transaction.ts';
 import { type Calls, isConflict, perform } from './procedure.ts';
 

@@ -1,8 +1,8 @@
 /** A transaction that the router runs itself, so that a call means the same in several partitions as in one. */
 import type { CallId } from '../../../../base/ids.ts';
 import type { Place, ReadId } from '../../../../schema/gen/log.ts';
-import type { CallPorts } from '../context/call.ts';
-import { leave } from '../context/queue-places.ts';
+import { endReads } from '../reads/transaction-read.ts';
+import type { CallPorts } from '../requests/call.ts';
 import {
   type Answer,
   type CommitRequest,
@@ -10,9 +10,9 @@ import {
   type RequestedChange,
   type RequestedTransaction,
   type SpaceRef,
-} from '../context/request.ts';
-import type { RoutedSpace } from '../context/routing.ts';
-import { endReads } from '../reads/transaction-read.ts';
+} from '../requests/request.ts';
+import { leave } from '../routing/queue-places.ts';
+import type { RoutedSpace } from '../routing/routing.ts';
 
 export class OwnTransaction {
   /** By name, because the map can change between two steps. */

@@ -2,8 +2,8 @@ import { errorRow, Fifo } from '@tuplet/proto';
 import type { Clock } from '../../../../base/environment.ts';
 import type { CallId, SpaceId } from '../../../../base/ids.ts';
 import { type Failure, isFailure, partlyDone } from '../../../../schema/failure.ts';
-import type { Call } from '../context/call.ts';
-import type { Answer, Request, Success } from '../context/request.ts';
+import type { Call } from '../requests/call.ts';
+import type { Answer, Request, Success } from '../requests/request.ts';
 import type { OwnTakePorts } from '../takes/sessionless-take.ts';
 
 /**

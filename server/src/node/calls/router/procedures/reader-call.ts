@@ -5,9 +5,9 @@ import type {
   ReaderState,
   ToLeader,
 } from '../../../../schema/gen/coordination.ts';
-import type { CallPorts } from '../context/call.ts';
-import { RepeatableCall } from '../context/repeatable-call.ts';
-import type { Answer } from '../context/request.ts';
+import type { CallPorts } from '../requests/call.ts';
+import { RepeatableCall } from '../requests/repeatable-call.ts';
+import type { Answer } from '../requests/request.ts';
 
 type Query = Pick<ReaderRequest, 'space' | 'request'>;
 

@@ -10,8 +10,8 @@ import { untakenStates } from '../../../../core/partition/store/rows.ts';
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
 import type { ReaderOperation, ReaderState } from '../../../../schema/gen/coordination.ts';
 import type { ReaderOptions } from '../../../../schema/gen/log.ts';
-import type { CreateReaderRequest, ReaderSummary } from '../context/request.ts';
-import type { RoutedSpace } from '../context/routing.ts';
+import type { CreateReaderRequest, ReaderSummary } from '../requests/request.ts';
+import type { RoutedSpace } from '../routing/routing.ts';
 import { fieldChecks } from './check-fields.ts';
 import { ask, type Procedure } from './procedure.ts';
 

@@ -29,8 +29,8 @@ import {
   type SetScheduleRequest,
   type SpaceRef,
   transactionOf,
-} from '../context/request.ts';
-import { type RoutedSpace, rejectedArgument } from '../context/routing.ts';
+} from '../requests/request.ts';
+import { type RoutedSpace, rejectedArgument } from '../routing/routing.ts';
 import { fieldChecks } from './check-fields.ts';
 import { ask, type Procedure } from './procedure.ts';
 

@@ -6,7 +6,7 @@ import { minTooLarge } from '../../../../core/partition-leader/context/admission
 import { handedInPart, isFailure } from '../../../../schema/failure.ts';
 import type { ReadId } from '../../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../../schema/gen/results.ts';
-import type { Answer, TakeRequest } from '../context/request.ts';
+import type { Answer, TakeRequest } from '../requests/request.ts';
 import { type OwnTransaction, readsOf } from './own-transaction.ts';
 import { type Calls, isConflict, perform } from './procedure.ts';
 

@@ -13,8 +13,8 @@ import type {
   Question,
   Supply,
 } from '../../../../schema/gen/coordination.ts';
-import type { Answer, InspectRequest, ListWaitQueuesRequest } from '../context/request.ts';
-import type { RoutedSpace, SpaceDirectory } from '../context/routing.ts';
+import type { Answer, InspectRequest, ListWaitQueuesRequest } from '../requests/request.ts';
+import type { RoutedSpace, SpaceDirectory } from '../routing/routing.ts';
 import { type Calls, perform } from './procedure.ts';
 
 /** Each search for a supply can take a leader a few ms, so it gets only this many at a time. */

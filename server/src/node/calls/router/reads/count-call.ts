@@ -4,8 +4,8 @@ import { ExactSum } from '../../../../base/exact-sum.ts';
 import type { CallId, PartitionId } from '../../../../base/ids.ts';
 import { invalid } from '../../../../schema/failure.ts';
 import type { Count, FromLeader, ToLeader } from '../../../../schema/gen/coordination.ts';
-import type { CallPorts } from '../context/call.ts';
-import type { Answer, PartitionSearch } from '../context/request.ts';
+import type { CallPorts } from '../requests/call.ts';
+import type { Answer, PartitionSearch } from '../requests/request.ts';
 import { SearchCall } from './search-call.ts';
 import type { TransactionRead } from './transaction-read.ts';
 

@@ -9,9 +9,9 @@ import type {
   Question,
   ToLeader,
 } from '../../../../schema/gen/coordination.ts';
-import type { Call, CallPorts } from '../context/call.ts';
-import type { Answer } from '../context/request.ts';
-import type { RoutedSpace } from '../context/routing.ts';
+import type { Call, CallPorts } from '../requests/call.ts';
+import type { Answer } from '../requests/request.ts';
+import type { RoutedSpace } from '../routing/routing.ts';
 import { SearchCall } from './search-call.ts';
 
 export function inspectCall(

@@ -16,10 +16,10 @@ import type {
   ToLeader,
 } from '../../../../schema/gen/coordination.ts';
 import type { StoredTuple } from '../../../../schema/gen/results.ts';
-import type { CallPorts } from '../context/call.ts';
-import { compareRanks } from '../context/compare-ranks.ts';
-import { encodePageCursor } from '../context/cursors.ts';
-import type { Answer, ReadRequest, States } from '../context/request.ts';
+import type { CallPorts } from '../requests/call.ts';
+import type { Answer, ReadRequest, States } from '../requests/request.ts';
+import { compareRanks } from '../routing/compare-ranks.ts';
+import { encodePageCursor } from '../routing/cursors.ts';
 import { SearchCall } from './search-call.ts';
 import type { TransactionRead } from './transaction-read.ts';
 

@@ -2,9 +2,9 @@
 import type { CallId, PartitionId } from '../../../../base/ids.ts';
 import { aborted, noLeader, outcomeUnknown } from '../../../../schema/failure.ts';
 import type { FromLeader } from '../../../../schema/gen/coordination.ts';
-import type { CallPorts } from '../context/call.ts';
-import { RepeatableCall } from '../context/repeatable-call.ts';
-import type { Answer } from '../context/request.ts';
+import type { CallPorts } from '../requests/call.ts';
+import { RepeatableCall } from '../requests/repeatable-call.ts';
+import type { Answer } from '../requests/request.ts';
 import type { TransactionRead } from './transaction-read.ts';
 
 /** A call that changes nothing, so it does not matter whether an earlier leader has executed it. */

@@ -11,11 +11,11 @@ import type {
   Shortage,
 } from '../../../../schema/gen/coordination.ts';
 import type { Need, Place, ReadId } from '../../../../schema/gen/log.ts';
-import type { CallPorts } from '../context/call.ts';
-import { leave, nextPlace } from '../context/queue-places.ts';
-import type { Answer, RequestedTransaction } from '../context/request.ts';
-import type { RoutedSpace } from '../context/routing.ts';
-import { partsOf } from '../context/transaction-parts.ts';
+import type { CallPorts } from '../requests/call.ts';
+import type { Answer, RequestedTransaction } from '../requests/request.ts';
+import { leave, nextPlace } from '../routing/queue-places.ts';
+import type { RoutedSpace } from '../routing/routing.ts';
+import { partsOf } from '../routing/transaction-parts.ts';
 
 /** What a call reads. */
 interface Scope {

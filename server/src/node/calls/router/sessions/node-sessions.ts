@@ -12,7 +12,7 @@ import {
 } from '../../../../base/ids.ts';
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
 import type { SessionOperation } from '../../../../schema/gen/log.ts';
-import type { Receipt, ReturnedTake } from '../context/request.ts';
+import type { Receipt, ReturnedTake } from '../requests/request.ts';
 import { ProxySession, type ProxySessionPorts } from './proxy-session.ts';
 
 /** Functions of the router. `call` can answer before it returns. */

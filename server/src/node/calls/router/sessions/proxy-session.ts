@@ -14,7 +14,7 @@ import type {
   Receipt,
   Request,
   ReturnedTake,
-} from '../context/request.ts';
+} from '../requests/request.ts';
 
 /** Pause before unconfirmed items are resent, in ms. */
 const resendMs = 200;

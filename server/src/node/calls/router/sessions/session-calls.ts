@@ -1,8 +1,8 @@
 /** Sends receipts, and opens, renews and closes sessions at their home partition. */
 import type { CallId, PartitionId } from '../../../../base/ids.ts';
 import type { FromLeader, ToLeader } from '../../../../schema/gen/coordination.ts';
-import type { CallPorts } from '../context/call.ts';
-import { RepeatableCall } from '../context/repeatable-call.ts';
+import type { CallPorts } from '../requests/call.ts';
+import { RepeatableCall } from '../requests/repeatable-call.ts';
 import type {
   AcknowledgeRequest,
   Answer,
@@ -11,7 +11,7 @@ import type {
   OpenSessionRequest,
   Receipt,
   ReturnedTake,
-} from '../context/request.ts';
+} from '../requests/request.ts';
 
 /** What one partition gets of an acknowledgement. */
 export interface Acknowledged {

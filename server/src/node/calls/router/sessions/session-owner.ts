@@ -4,8 +4,8 @@
  */
 import type { SessionId } from '../../../../base/ids.ts';
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
-import type { AnswerListener, Request } from '../context/request.ts';
-import type { Account } from '../context/user-account.ts';
+import type { AnswerListener, Request } from '../requests/request.ts';
+import type { Account } from '../requests/user-account.ts';
 
 /** How many sessions of a user a node caches, so that it asks for their owner only once. */
 const ownedSessionsMax = 100_000;

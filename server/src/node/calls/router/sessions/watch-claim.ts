@@ -1,8 +1,8 @@
 import type { CallId, PartitionId } from '../../../../base/ids.ts';
 import type { FromLeader, ToLeader, WatchClaim } from '../../../../schema/gen/coordination.ts';
-import type { CallPorts } from '../context/call.ts';
-import { RepeatableCall } from '../context/repeatable-call.ts';
-import type { Answer } from '../context/request.ts';
+import type { CallPorts } from '../requests/call.ts';
+import { RepeatableCall } from '../requests/repeatable-call.ts';
+import type { Answer } from '../requests/request.ts';
 
 /** Waits for a worker until its claim has ended. The leader then rejects the call with the reason. */
 export class WatchClaimCall extends RepeatableCall {

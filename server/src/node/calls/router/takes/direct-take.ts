@@ -12,8 +12,8 @@ import {
 import type { FromLeader, Query } from '../../../../schema/gen/coordination.ts';
 import type { ReadId, SessionOperation } from '../../../../schema/gen/log.ts';
 import type { Result } from '../../../../schema/gen/results.ts';
-import type { Call, CallPorts } from '../context/call.ts';
-import type { Answer, Receipt } from '../context/request.ts';
+import type { Call, CallPorts } from '../requests/call.ts';
+import type { Answer, Receipt } from '../requests/request.ts';
 
 /** A take in a session. */
 export interface Taking {

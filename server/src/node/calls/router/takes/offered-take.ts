@@ -11,9 +11,9 @@ import {
 import type { FromLeader, Query, Rank } from '../../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../../schema/gen/log.ts';
 import type { Result } from '../../../../schema/gen/results.ts';
-import type { Call, CallPorts } from '../context/call.ts';
-import { compareRanks } from '../context/compare-ranks.ts';
-import type { Answer } from '../context/request.ts';
+import type { Call, CallPorts } from '../requests/call.ts';
+import type { Answer } from '../requests/request.ts';
+import { compareRanks } from '../routing/compare-ranks.ts';
 import {
   type CarriedReceipt,
   queryAfter,

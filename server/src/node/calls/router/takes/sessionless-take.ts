@@ -1,7 +1,7 @@
 import type { CallId, SpaceId, TupleId } from '../../../../base/ids.ts';
 import { type Failure, handedInPart, isFailure } from '../../../../schema/failure.ts';
-import type { Call, CallPorts } from '../context/call.ts';
-import type { Answer, Delivery, Request, TakeRequest } from '../context/request.ts';
+import type { Call, CallPorts } from '../requests/call.ts';
+import type { Answer, Delivery, Request, TakeRequest } from '../requests/request.ts';
 import type { NodeSessions, OwnOperation } from '../sessions/node-sessions.ts';
 
 /** The take as it runs in one of the node's sessions. */

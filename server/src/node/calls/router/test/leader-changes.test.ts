@@ -8,9 +8,9 @@ import {
   type Term,
 } from '../../../../base/ids.ts';
 import { backPressureMsMax, holdPollMs } from '../../../../base/limits.ts';
-import type { Call } from '../context/call.ts';
-import type { Request } from '../context/request.ts';
 import { LeaderChanges } from '../leader-changes.ts';
+import type { Call } from '../requests/call.ts';
+import type { Request } from '../requests/request.ts';
 
 const jobs = { name: 'jobs' };
 

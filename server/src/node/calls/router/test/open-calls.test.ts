@@ -1,7 +1,7 @@
 import test from 'ava';
 import * as fc from 'fast-check';
-import type { Call } from '../context/call.ts';
 import { type OpenCall, OpenCalls } from '../open-calls.ts';
+import type { Call } from '../requests/call.ts';
 
 function open(number: number): Parameters<OpenCalls['add']>[0] {
   return {

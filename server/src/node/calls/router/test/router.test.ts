@@ -24,15 +24,15 @@ import {
 import { TimeSlices } from '../../../../base/time-slices.ts';
 import type { Answer as LeaderAnswer, ToLeader } from '../../../../schema/gen/coordination.ts';
 import type { Original, ReadId, SessionOperation } from '../../../../schema/gen/log.ts';
-import { leadershipAfter } from '../context/call.ts';
+import { leadershipAfter } from '../requests/call.ts';
 import {
   type Answer,
   commitOf,
   type Request,
   type TakeRequest,
   transactionOf,
-} from '../context/request.ts';
-import { Account } from '../context/user-account.ts';
+} from '../requests/request.ts';
+import { Account } from '../requests/user-account.ts';
 import { SessionOwner } from '../sessions/session-owner.ts';
 
 const jobs = { name: 'jobs' };

@@ -7,18 +7,18 @@ import { type Failure, identityReused, isFailure, rejectedBy } from '../../../..
 import { toByteString } from '../../../../schema/fields.ts';
 import type { EarlierIncrement } from '../../../../schema/gen/log.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
-import type { Call } from '../context/call.ts';
-import { leaveUnused, nextPlace, partitionsOf, targetsOf } from '../context/queue-places.ts';
+import { endReads } from '../reads/transaction-read.ts';
+import type { Call } from '../requests/call.ts';
 import {
   type Answer,
   type CommitRequest,
   commitOf,
   type Request,
   type RequestedTransaction,
-} from '../context/request.ts';
-import type { RoutedSpace } from '../context/routing.ts';
-import { partsOf } from '../context/transaction-parts.ts';
-import { endReads } from '../reads/transaction-read.ts';
+} from '../requests/request.ts';
+import { leaveUnused, nextPlace, partitionsOf, targetsOf } from '../routing/queue-places.ts';
+import type { RoutedSpace } from '../routing/routing.ts';
+import { partsOf } from '../routing/transaction-parts.ts';
 import type { OwnTakePorts } from '../takes/sessionless-take.ts';
 import {
   type ChangePlan,

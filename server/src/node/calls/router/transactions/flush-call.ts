@@ -1,11 +1,11 @@
 import type { CallId, PartitionId } from '../../../../base/ids.ts';
 import type { FromLeader, ToLeader } from '../../../../schema/gen/coordination.ts';
 import type { ReadId } from '../../../../schema/gen/log.ts';
-import type { CallPorts } from '../context/call.ts';
-import { RepeatableCall } from '../context/repeatable-call.ts';
-import type { Answer, RequestedTransaction } from '../context/request.ts';
-import type { RoutedSpace } from '../context/routing.ts';
 import type { TransactionRead } from '../reads/transaction-read.ts';
+import type { CallPorts } from '../requests/call.ts';
+import { RepeatableCall } from '../requests/repeatable-call.ts';
+import type { Answer, RequestedTransaction } from '../requests/request.ts';
+import type { RoutedSpace } from '../routing/routing.ts';
 
 /** Hands the new changes and checks of a transaction to their partitions, which keep them for its reads (protocol T13). */
 export class FlushCall extends RepeatableCall {

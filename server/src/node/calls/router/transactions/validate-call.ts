@@ -2,9 +2,9 @@ import type { CallId, PartitionId } from '../../../../base/ids.ts';
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
 import type { FromLeader, ToLeader, Validate } from '../../../../schema/gen/coordination.ts';
 import type { ReadId } from '../../../../schema/gen/log.ts';
-import type { CallPorts } from '../context/call.ts';
-import type { Answer } from '../context/request.ts';
 import { SearchCall } from '../reads/search-call.ts';
+import type { CallPorts } from '../requests/call.ts';
+import type { Answer } from '../requests/request.ts';
 
 const unchanged: Answer = { kind: 'committed' };
 const lastRun: Failure = {

@@ -12,9 +12,9 @@ import {
 import type { Change, FromLeader } from '../../../../schema/gen/coordination.ts';
 import type { Operation } from '../../../../schema/gen/log.ts';
 import type { Result } from '../../../../schema/gen/results.ts';
-import type { Call, CallPorts } from '../context/call.ts';
-import type { Answer } from '../context/request.ts';
-import type { RoutedSpace, SpaceDirectory } from '../context/routing.ts';
+import type { Call, CallPorts } from '../requests/call.ts';
+import type { Answer } from '../requests/request.ts';
+import type { RoutedSpace, SpaceDirectory } from '../routing/routing.ts';
 
 /** What a change asks of one partition. */
 export interface Part {

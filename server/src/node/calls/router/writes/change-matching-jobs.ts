@@ -8,9 +8,9 @@ import type {
   SweepRound,
   ToLeader,
 } from '../../../../schema/gen/coordination.ts';
-import type { CallPorts } from '../context/call.ts';
-import { RepeatableCall } from '../context/repeatable-call.ts';
-import type { Answer } from '../context/request.ts';
+import type { CallPorts } from '../requests/call.ts';
+import { RepeatableCall } from '../requests/repeatable-call.ts';
+import type { Answer } from '../requests/request.ts';
 
 /** The partitions that can have matches in one layout. */
 export interface SweepPlan {

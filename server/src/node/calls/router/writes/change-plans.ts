@@ -17,8 +17,7 @@ import type { Change } from '../../../../schema/gen/coordination.ts';
 import type { Operation, SettledClaim, Settlement } from '../../../../schema/gen/log.ts';
 import type { Result } from '../../../../schema/gen/results.ts';
 import { describeRejection, rejected } from '../../../../schema/rejections.ts';
-import type { Call, CallPorts } from '../context/call.ts';
-import { partitionsOf, targetsOf } from '../context/queue-places.ts';
+import type { Call, CallPorts } from '../requests/call.ts';
 import type {
   Answer,
   CancelRequest,
@@ -27,8 +26,9 @@ import type {
   SettleItem,
   SettleRequest,
   WriteRequest,
-} from '../context/request.ts';
-import type { RoutedSpace, SpaceDirectory } from '../context/routing.ts';
+} from '../requests/request.ts';
+import { partitionsOf, targetsOf } from '../routing/queue-places.ts';
+import type { RoutedSpace, SpaceDirectory } from '../routing/routing.ts';
 import { type ChangePlan, type PartOutcome, plannedCall } from './change-call.ts';
 import { writeCall } from './write-call.ts';
 

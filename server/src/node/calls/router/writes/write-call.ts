@@ -12,9 +12,9 @@ import {
 import type { RequestedPart } from '../../../../schema/gen/coordination.ts';
 import type { Original } from '../../../../schema/gen/log.ts';
 import { describeRejection } from '../../../../schema/rejections.ts';
-import type { Call } from '../context/call.ts';
-import type { Answer, WriteRequest } from '../context/request.ts';
-import type { PlacedTuple, RoutedSpace } from '../context/routing.ts';
+import type { Call } from '../requests/call.ts';
+import type { Answer, WriteRequest } from '../requests/request.ts';
+import type { PlacedTuple, RoutedSpace } from '../routing/routing.ts';
 import { type ChangePlan, type Changing, type PartOutcome, plannedCall } from './change-call.ts';
 
 const { messageBytesMax } = limits;

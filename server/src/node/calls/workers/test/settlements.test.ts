@@ -5,7 +5,7 @@ import {
   type Request,
   type RequestedChange,
   transactionOf,
-} from '../../router/context/request.ts';
+} from '../../router/requests/request.ts';
 import { AssignedJobs } from '../assigned-jobs.ts';
 import { BatchBackoff } from '../batch-backoff.ts';
 import type { Assignment, ReportedItem } from '../messages.ts';

@@ -8,7 +8,7 @@ import {
   type Request,
   type RequestedChange,
   transactionOf,
-} from '../../router/context/request.ts';
+} from '../../router/requests/request.ts';
 import type { WorkerOptions } from '../messages.ts';
 import { Worker } from '../worker.ts';
 import type { WorkerPorts } from '../worker-context.ts';

@@ -15,7 +15,7 @@ import {
   noBytes,
 } from '../../../../core/raft/message.ts';
 import type { Full } from '../../../../schema/gen/coordination.ts';
-import type { Peers } from '../../context/peers.ts';
+import type { Peers } from '../../ports/peers.ts';
 import type { AnyGroup } from '../../raft-groups/groups.ts';
 import { FullNode } from '../full-disk-or-memory.ts';
 

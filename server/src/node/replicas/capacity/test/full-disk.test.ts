@@ -10,7 +10,7 @@ import { Prng } from '../../../../../test/prng.ts';
 import type { PartitionId, SpaceId, TupleId } from '../../../../base/ids.ts';
 import { deletion } from '../../../../core/partition/test/testing-changes.ts';
 import type { SpaceQuotas } from '../../../../schema/gen/map.ts';
-import type { HostOptions } from '../../context/host-options.ts';
+import type { HostOptions } from '../../ports/host-options.ts';
 
 const partitions = 16;
 const capacityBytes = 6_000_000;

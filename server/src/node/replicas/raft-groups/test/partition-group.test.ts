@@ -19,11 +19,11 @@ import { query, read, template } from '../../../../core/partition-leader/test/te
 import { Message, MessageKind } from '../../../../core/raft/message.ts';
 import type { FromLeader, Full } from '../../../../schema/gen/coordination.ts';
 import { levels } from '../../../../schema/levels.ts';
-import { Slice } from '../../context/turn-slice.ts';
 import { bootstrapStart } from '../../recovery/bootstrap.ts';
 import { PartitionGroup } from '../partition-group.ts';
 import { Payloads } from '../payloads.ts';
 import { Replica, type TurnBatch } from '../replica.ts';
+import { Slice } from '../turn-slice.ts';
 import { type MakeGroup, Members } from './testing-groups.ts';
 
 const partition = 1 as PartitionId;

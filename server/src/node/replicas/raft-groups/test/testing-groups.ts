@@ -11,11 +11,11 @@ import { type ChangeStep, Transition } from '../../../../core/raft/configuration
 import { electionTicks } from '../../../../core/raft/election-timeout.ts';
 import { type Message, MessageKind, noBytes } from '../../../../core/raft/message.ts';
 import { levels } from '../../../../schema/levels.ts';
-import { Slice } from '../../context/turn-slice.ts';
 import { bootstrapStart, joiningStart } from '../../recovery/bootstrap.ts';
 import type { Group, GroupPast, GroupSurroundings } from '../group.ts';
 import { Payloads } from '../payloads.ts';
 import { Replica, type ReplicaPorts, type ReplicaStart, type TurnBatch } from '../replica.ts';
+import { Slice } from '../turn-slice.ts';
 
 /** This clock stands still, so that slices never end. */
 export const standingClock: Clock = {

@@ -14,8 +14,8 @@ import { decodeMessage } from '../../../../base/wire-fields.ts';
 import { readClusterMapState } from '../../../../schema/gen/map.ts';
 import { SnapshotDamaged } from '../../../storage/damage.ts';
 import { StartError } from '../../../system/start-error.ts';
-import type { Restore } from '../../context/host-options.ts';
 import type { PartitionHost } from '../../partition-host.ts';
+import type { Restore } from '../../ports/host-options.ts';
 
 const p1 = 1 as PartitionId;
 const p2 = 2 as PartitionId;

@@ -12,8 +12,8 @@ import { type FileAddress, placeAt } from '../../../../base/file-address.ts';
 import type { SessionId, TupleId } from '../../../../base/ids.ts';
 import { deletion } from '../../../../core/partition/test/testing-changes.ts';
 import { StepKind } from '../../../../core/raft/configuration-change.ts';
-import type { HostEvent } from '../../context/host-event.ts';
 import type { PartitionHost } from '../../partition-host.ts';
+import type { HostEvent } from '../../ports/host-event.ts';
 import {
   backlog,
   filesOn,

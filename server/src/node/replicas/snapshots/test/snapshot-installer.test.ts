@@ -27,8 +27,8 @@ import {
   type Snapshot,
 } from '../../../../core/raft/message.ts';
 import { levels } from '../../../../schema/levels.ts';
-import type { HostOptions } from '../../context/host-options.ts';
 import type { PartitionHost } from '../../partition-host.ts';
+import type { HostOptions } from '../../ports/host-options.ts';
 
 const p2 = 2 as PartitionId;
 const leader = 1;

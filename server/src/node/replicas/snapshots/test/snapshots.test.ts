@@ -2,8 +2,8 @@ import test from 'ava';
 import { defaultSpace, HostWorld } from '../../../../../sim/host-world.ts';
 import type { PartitionId, SpaceId } from '../../../../base/ids.ts';
 import { stateHashOf } from '../../../../core/partition/snapshot/state-hash.ts';
-import type { HostOptions } from '../../context/host-options.ts';
 import type { PartitionHost } from '../../partition-host.ts';
+import type { HostOptions } from '../../ports/host-options.ts';
 import { openData } from '../../recovery/recover-replicas.ts';
 
 const p1 = 1 as PartitionId;

@@ -10,7 +10,7 @@ import type { PartitionId, Sequence, SpaceId, TupleId } from '../../../../base/i
 import { plainDefinition } from '../../../../core/partition/grid/definition.ts';
 import { jobTestOf, withoutMatches } from '../../../../core/partition/history/block-search.ts';
 import { deletion, numbered, putting } from '../../../../core/partition/test/testing-changes.ts';
-import type { HostOptions } from '../../context/host-options.ts';
+import type { HostOptions } from '../../ports/host-options.ts';
 
 /** An idle partition logs its clock this often. */
 const hourMs = 3_600_000;

@@ -7,8 +7,8 @@ import { Prng } from '../../../../../test/prng.ts';
 import type { CallId, PartitionId, TupleId } from '../../../../base/ids.ts';
 import { deletion } from '../../../../core/partition/test/testing-changes.ts';
 import type { FromLeader } from '../../../../schema/gen/coordination.ts';
-import type { HostOptions } from '../../context/host-options.ts';
 import type { PartitionHost } from '../../partition-host.ts';
+import type { HostOptions } from '../../ports/host-options.ts';
 
 export const p1: PartitionId = 1 as PartitionId;
 export const tupleBytes = 2_000;

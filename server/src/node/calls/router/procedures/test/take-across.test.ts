@@ -1,8 +1,8 @@
 import test from 'ava';
 import type { CallId } from '../../../../../base/ids.ts';
-import type { CallPorts } from '../../context/call.ts';
-import type { TakeRequest } from '../../context/request.ts';
-import type { RoutedSpace } from '../../context/routing.ts';
+import type { CallPorts } from '../../requests/call.ts';
+import type { TakeRequest } from '../../requests/request.ts';
+import type { RoutedSpace } from '../../routing/routing.ts';
 import { OwnTransaction } from '../own-transaction.ts';
 import { takeAcross } from '../take-across.ts';
 

@@ -14,9 +14,9 @@ import type {
   ToLeader,
 } from '../../../../../schema/gen/coordination.ts';
 import type { Result } from '../../../../../schema/gen/results.ts';
-import type { Call } from '../../context/call.ts';
-import type { Answer } from '../../context/request.ts';
 import { takeCall } from '../../create-call.ts';
+import type { Call } from '../../requests/call.ts';
+import type { Answer } from '../../requests/request.ts';
 
 const one = 1 as PartitionId;
 const two = 2 as PartitionId;

@@ -16,7 +16,7 @@ import {
 } from '../../../../../base/ids.ts';
 import type { ToLeader } from '../../../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../../../schema/gen/log.ts';
-import type { Answer, Request } from '../../context/request.ts';
+import type { Answer, Request } from '../../requests/request.ts';
 
 const jobs = { name: 'jobs' };
 const tuples = [stored(1, 1, tuple('job', 1))];

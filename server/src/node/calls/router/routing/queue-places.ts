@@ -6,7 +6,7 @@ import { allNeeds, isSameNeed } from '../../../../core/partition/jobs/wait-table
 import { type Failure, isFailure } from '../../../../schema/failure.ts';
 import { fromByteString } from '../../../../schema/fields.ts';
 import type { Need, Place } from '../../../../schema/gen/log.ts';
-import type { CallPorts } from './call.ts';
+import type { CallPorts } from '../requests/call.ts';
 import type { RoutedSpace, Target } from './routing.ts';
 
 /** The place of a transaction that lacks something. `nowMs` is the clock of a partition. */

@@ -15,7 +15,7 @@ import { type Failure, invalid, isFailure } from '../../../../schema/failure.ts'
 import type { RequestedPart } from '../../../../schema/gen/coordination.ts';
 import type { Action, FieldValue, PartChange, ReadId } from '../../../../schema/gen/log.ts';
 import { describeRejection, rejected } from '../../../../schema/rejections.ts';
-import type { RequestedChange, RequestedTransaction } from './request.ts';
+import type { RequestedChange, RequestedTransaction } from '../requests/request.ts';
 import { type RoutedSpace, rejectedArgument } from './routing.ts';
 
 /** What a change asks of one partition. */

@@ -43,7 +43,7 @@ import type { ClaimKey, NewTuple, ReadId } from '../../../../schema/gen/log.ts';
 import type { Cut, SpaceRecord } from '../../../../schema/gen/map.ts';
 import type { MapView } from '../../../network/leader-access.ts';
 import { scheduleProblem } from '../../schedules/schedule.ts';
-import type { RequestedTuple, SpaceRef } from './request.ts';
+import type { RequestedTuple, SpaceRef } from '../requests/request.ts';
 
 /** The partitions that can contain matches of a template. */
 export interface Target {
