@@ -16,7 +16,7 @@ export const gateMutants: readonly Mutant[] = [
   one(
     'L3: an answer skips the gate',
     context,
-    'this.gate.after(revision, () => this.#ports.send(to, message));',
+    'this.gate.after(needed, () => this.#ports.send(to, message));',
     'this.#ports.send(to, message);',
   ),
   one(

@@ -265,7 +265,11 @@ export class LeaderContext implements LeaderBasics {
     revision: LogIndex = this.state.revision,
   ): void {
     const message = this.#message(call, answer);
-    this.gate.after(revision, () => this.#ports.send(to, message));
+    // A job becomes late with the timestamp of any command.
+    const isLate =
+      answer.kind === 'found' && answer.tuples.some(({ job }) => job?.cause === 'late');
+    const needed = isLate ? this.state.revision : revision;
+    this.gate.after(needed, () => this.#ports.send(to, message));
   }
 
   /** L2: like `answer`, but also waits until a quorum has confirmed the leadership. */

@@ -42,6 +42,7 @@ export class RecentChanges implements RowObserver {
   readonly #gate: Gate;
   readonly #changes = new LastChanges();
   readonly #removals = new LastChanges();
+  readonly #tags = new WeakSet<object>();
   /** The last command that can change any answer, such as a definition. */
   #ruleRevision = 0;
 
@@ -124,7 +125,13 @@ export class RecentChanges implements RowObserver {
   #setTag(last: LastChanges, row: Row): void {
     const { tuples, revision } = this.#state;
     const tag = tuples.tags.ofRow(row);
+    const space = -tuples.rows.space(row);
+    if (tag !== undefined && !this.#tags.has(tag)) {
+      // The tag may have been counted before, and lost its last tuple just now.
+      this.#removals.set(tag, this.#removals.get(space) as LogIndex);
+      this.#tags.add(tag);
+    }
     if (tag !== undefined) last.set(tag, revision);
-    last.set(-tuples.rows.space(row), revision);
+    last.set(space, revision);
   }
 }

@@ -74,7 +74,10 @@ export class ParkedCalls {
   joinLine(name: Blocker, age: number, resume: () => void, watch?: (go: () => void) => void): void {
     const line = this.#lines.get(name) ?? [];
     this.#lines.set(name, line);
-    const at = age < (line[0]?.age ?? 0) ? 0 : line.findLastIndex((each) => each.age <= age) + 1;
+    const [first] = line;
+    // A call that has just resumed stays ahead of its equals. Otherwise they would wake each other forever.
+    const isFirst = first === undefined || age < first.age || (age === first.age && !first.isAwake);
+    const at = isFirst ? 0 : line.findLastIndex((each) => each.age <= age) + 1;
     const call = { age, resume, isAwake: at === 0 };
     line.splice(at, 0, call);
     if (!call.isAwake) this.#count += 1;

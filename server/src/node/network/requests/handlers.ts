@@ -4,11 +4,12 @@ import type { GroupId, NodeId, PartitionId } from '../../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../../base/limits.ts';
 import { TimeSlices } from '../../../base/time-slices.ts';
 import { reachableProblem } from '../../../core/cluster/nodes.ts';
-import { DurableReader, durableCut } from '../../../core/partition/durable-reader.ts';
+import { durableCut } from '../../../core/partition/durable-reader.ts';
 import type { NodeHealth, ReadEvents, ReadStatus } from '../../../schema/gen/coordination.ts';
 import type { PartitionHost } from '../../replicas/partition-host.ts';
 import type { GroupReads } from './group-reads.ts';
 import { HistoryScans, type ScanHost } from './history-scans.ts';
+import { KeptReaders } from './kept-readers.ts';
 import { type NodeLoad, nodeStatus } from './node-status.ts';
 import type { AnswerTable, AnswerTo } from './peer-rpc.ts';
 import { type AskRoom, withRoomCheck } from './room-check.ts';
@@ -73,6 +74,7 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
   const scans = new HistoryScans(host, clock);
   const change = withRoomCheck(host.map, options.askRoom);
   const listings = new TimeSlices(clock);
+  const readers = new KeptReaders(clock);
   const reports = new TimeSlices(clock);
   return {
     'change-map': ({ command }, answer) => {
@@ -126,7 +128,9 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
     'read-events': (request, answer) => {
       const { partition } = request;
       const answerIf = (isCurrent: boolean): void =>
-        isCurrent ? answerEvents(host, clock, listings, request, answer) : answer(undefined);
+        isCurrent
+          ? answerEvents(host, clock, { listings, readers }, request, answer)
+          : answer(undefined);
       // A replica that lags would silently return no new events. The age of one that was not read for a
       // while is unknown, but a leader can prove at once that it is current.
       if (host.hasReplica(partition) && keepsUp(partition)) answerIf(true);
@@ -151,7 +155,7 @@ export function peerHandlers(options: PeerHandlersOptions): AnswerTable {
 function answerEvents(
   host: EventHost,
   clock: Clock,
-  listings: TimeSlices,
+  { listings, readers }: { readonly listings: TimeSlices; readonly readers: KeptReaders },
   { partition, after, bytesMax, listing, layout = 0 }: ReadEvents,
   answer: AnswerTo<'read-events'>,
 ): void {
@@ -161,7 +165,7 @@ function answerEvents(
     return;
   }
   const bytes = Math.min(bytesMax, notifyMessageBytes);
-  const reader = new DurableReader();
+  const reader = readers.take(partition, listing);
   const poll = (isLast: boolean): boolean => {
     if (!host.hasReplica(partition)) {
       answer(undefined);
@@ -173,6 +177,7 @@ function answerEvents(
       bytes,
     ]);
     if (found.kind === 'events' && found.records.length === 0 && !isLast) return false;
+    readers.keep(partition, listing, reader);
     answer({ kind: 'read-events', outcome: found });
     return true;
   };

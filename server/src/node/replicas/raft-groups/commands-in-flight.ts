@@ -8,6 +8,9 @@ import type { Gate } from '../../../core/partition-leader/gate/gate.ts';
 /** Maximum number of commands in an entry. A follower applies them without a pause, in a few ms. */
 const entryCommandsMax = 256;
 
+/** With fewer commands, an entry waits for the calls that are already in the inbox. */
+const sharedCommandsMin = 32;
+
 /** Above these limits, messages wait in the inbox. */
 export interface InFlightLimits {
   readonly commands: number;
@@ -50,6 +53,10 @@ export class CommandsInFlight {
   /** Size of their events, in bytes. */
   get eventBytes(): number {
     return this.#latest.eventBytes - this.#durable.eventBytes;
+  }
+
+  get isEntrySmall(): boolean {
+    return this.#latest.commands - this.#begun.commands < sharedCommandsMin;
   }
 
   /** Whether followers could apply one more command in the last entry without a long pause. */

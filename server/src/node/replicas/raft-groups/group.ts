@@ -725,6 +725,11 @@ export abstract class Group<Command, Outcome = unknown> {
     return appliable > applied && !this.isTainted && !this.isOverwritten && !this.isDividing;
   }
 
+  /** Whether its open entry is small, and the last messages from its inbox have added to it. */
+  get isFillingEntry(): boolean {
+    return false;
+  }
+
   /** Whether the state is being divided by a split, so that the next entry must wait. */
   protected get isDividing(): boolean {
     return false;

@@ -141,7 +141,9 @@ export class Eraser {
     if (index === undefined) return undefined;
     if (this.filesToEmpty(group).length > 0) return 'empty';
     const { snapshots } = this.#parts.storage;
-    if ((snapshots.newest(group.id)?.mark.index ?? 0) < index) return 'snapshot';
+    // A later leader can have overwritten entries that this replica had applied.
+    const needed = Math.min(index, group.replica.lastIndex);
+    if ((snapshots.newest(group.id)?.mark.index ?? 0) < needed) return 'snapshot';
     for (const file of this.#files)
       if (file.group === group.id && snapshots.naming(file) === 'newest') return 'snapshot';
     return snapshots.olderBytes(group.id) > 0 ? 'retire' : undefined;

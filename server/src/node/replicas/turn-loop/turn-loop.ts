@@ -386,12 +386,16 @@ export class TurnLoop {
 
   /**
    * While the disk syncs, a new entry could only wait in the log. So it stays open for the calls that arrive meanwhile,
-   * unless another write is waiting: the next sync would then begin without it.
+   * unless another write is waiting: the next sync would then begin without it. It also stays open for the calls that
+   * have arrived with its own, but did not fit into this slice.
    */
   #wantsAppend(): boolean {
-    const canWait = this.#writingSinceMs.size === 1;
-    for (const { replica } of this.#active)
-      if (replica.hasWork && !(canWait && replica.onlyHasOpenEntry)) return true;
+    const isSyncing = this.#writingSinceMs.size === 1;
+    for (const group of this.#active) {
+      if (!group.replica.hasWork) continue;
+      const canWait = isSyncing || (group.isFillingEntry && this.#mayDrain(group));
+      if (!canWait || !group.replica.onlyHasOpenEntry) return true;
+    }
     return false;
   }
 

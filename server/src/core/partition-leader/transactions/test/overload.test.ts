@@ -98,6 +98,16 @@ test('T11: a read whose run would hardly finish lets newer ones go first [15.3]'
   );
 });
 
+test('T11: reads that are all late wait quietly, and keep their order', (t) => {
+  const group = withCounter(1);
+  reread(group, 1, {});
+  for (const age of [2, 3]) reread(group, age, { leftMs: 790 });
+  reread(group, 4, { lastAttemptMs: 50 });
+  t.deepEqual(readAfter(group, 400), [1, 4]);
+  t.false(group.leader?.hasSlices);
+  t.deepEqual(readAfter(group, 200), [2]);
+});
+
 test('T11: a reservation ends when its caller stops waiting', (t) => {
   const group = withCounter(1);
   reread(group, 1, { lastAttemptMs: 4_000, leftMs: 100 });

@@ -70,3 +70,39 @@ test('a stream of another node learns that its next events are gone [8.9]', (t) 
   handlers['read-events']({ kind: 'read-events', ...request }, (answer) => answers.push(answer));
   t.like(answers, [{ outcome: { kind: 'compacted' } }]);
 });
+
+test('L3: a stream of another node gets the present tuples of a leader that is always ahead', (t) => {
+  const driver = new Driver();
+  const first = driver.write('listed');
+  driver.write('present');
+  const { state } = driver;
+  const durableRevision = (): number => state.revision - 1;
+  let applied = (): void => undefined;
+  const onApplied = (_: unknown, run: () => void) => {
+    applied = run;
+    return () => undefined;
+  };
+  const host = {
+    hasReplica: () => true,
+    stateOfPartition: () => state,
+    durableRevision,
+    onApplied,
+  };
+  const options = { clock: new HandClock(), host, keepsUp: () => true };
+  const handlers = peerHandlers(options as unknown as PeerHandlersOptions);
+  const wanted = { space: home, template: undefined, states: ['ready'], failed: false } as const;
+  const listing = { ...wanted, after: first, follows: true, revisionMin: 0 };
+  const kinds: unknown[] = [];
+  const ask = (revision: number): void => {
+    const after = { revision: revision as LogIndex, position: 0 };
+    const request = { partition: state.partition, after, bytesMax: 1_000, listing };
+    handlers['read-events']({ kind: 'read-events', ...request }, (answer) =>
+      kinds.push(answer?.outcome.kind),
+    );
+  };
+  ask(1);
+  driver.write('new');
+  applied();
+  ask(2);
+  t.deepEqual(kinds, ['events', 'tuples']);
+});
