@@ -29,7 +29,7 @@ import { tupleWork, visitWork } from './store/work-meter.ts';
 /** Comparing a tuple with a template costs up to this many times its size, because lists have many small values. */
 const nestedFactor = 8;
 
-/** The work of checking that a tuple is unchanged. The leader, the entry and an intent each handle its id. */
+/** The work of checking that a tuple is unchanged. The leader and an intent each handle its id. */
 const checkWork = 128;
 
 /** The work of a call that the partition can reject. 0 for other commands. */

@@ -91,7 +91,7 @@ export class ClaimWatches implements RowObserver {
     this.changed(row);
   }
 
-  /** Call it when an entry was applied. A removed row has no reason. */
+  /** Call it when a command was applied. A removed row has no reason. */
   applied(command: Command, outcome: Outcome): void {
     if (command.kind === 'cancel' && command.deletes && hasFound(outcome))
       this.#remember(command.tuple, command.space, command.reason);

@@ -125,7 +125,7 @@ export class EventLog {
   /**
    * Returns the encoded events after a position: at most `eventsMax`, and at most `bytesMax` bytes but
    * at least one event, and none above the revision `until`. Returns 'compacted' if an event after the position was evicted. The events are
-   * views that are valid until the next entry is applied.
+   * views that are valid until the next command is applied.
    */
   records(
     after: EventPlace,
@@ -185,7 +185,7 @@ export class EventLog {
   }
 
   /**
-   * Call it after an entry was applied. Evicts events beyond the limits.
+   * Call it after a command was applied. Evicts events beyond the limits.
    */
   endEntry(timestampMs: TimestampMs): void {
     const { eventBytesMax, eventAgeMs } = this.#limits;

@@ -109,7 +109,7 @@ export class FinishedJobs {
     return isDone;
   }
 
-  /** Call it before an entry is applied, when the partition's clock has moved. */
+  /** Call it before a command is applied, when the partition's clock has moved. */
   beginEntry(): void {
     if (this.#dueMs <= this.#state.timestampMs) this.#trim();
   }

@@ -139,7 +139,7 @@ export class RequestResults {
   }
 
   /**
-   * Call it after an entry was applied. If the results are too large, removes the oldest ones of the
+   * Call it after a command was applied. If the results are too large, removes the oldest ones of the
    * largest share, so that no user shortens the memory of others. Also removes some of those that
    * are too old.
    */

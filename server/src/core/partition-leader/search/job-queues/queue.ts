@@ -355,7 +355,7 @@ export class Queue {
     if (limit.max === 0) return Number.POSITIVE_INFINITY;
     const { takes } = this.defined;
     const nowMs = this.#host.timestampMs();
-    // The takes of reserved jobs are counted when their entries are applied.
+    // The takes of reserved jobs are counted when they are handed over.
     const rateRoom = max - reserved - takes.count(hash, nowMs);
     // If only these fill the rate, no take has an end yet. A waiter that needs several must still look again.
     if (rateRoom <= 0)
