@@ -96,7 +96,11 @@ function checkRates(books: KeyedBooks, record: Verdicts, events: readonly ShopEv
       else if (isRecent(max - 1)) record.count('jobs reached a rate');
     }
   };
-  const claims = events.filter(({ kind }) => kind === 'claimed');
+  // A claim that returns without reaching its worker uses no rate.
+  const isRefunded = ({ tuple }: ShopEvent, at: number): boolean =>
+    books.claimOf(tuple) === undefined &&
+    events.find((each, later) => later > at && each.tuple.id === tuple.id)?.kind === 'returned';
+  const claims = events.filter((event, at) => event.kind === 'claimed' && !isRefunded(event, at));
   check(definition.total, claims);
   for (const own of Map.groupBy(claims, ({ key }) => key).values()) check(definition.perKey, own);
 }

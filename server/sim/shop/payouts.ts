@@ -126,7 +126,10 @@ export class Payouts {
     }
     const { job, reads } = await this.#read(key);
     if (job === undefined) return;
-    const { tuple } = writeOf('payout', key, payoutOf(job).amount, 'put');
+    // For an ending job, the put is the next run (semantics 15.14).
+    const isNext = job.job?.endingReason !== undefined && job.state !== 'dead';
+    if (isNext) this.#amounts += 1;
+    const { tuple } = writeOf('payout', key, isNext ? this.#amounts : payoutOf(job).amount, 'put');
     await this.#commit([{ kind: 'put', tuple, restarts: false }], reads);
   }
 
