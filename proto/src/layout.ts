@@ -138,7 +138,7 @@ export const commitHomeRanks = {
 
 /**
  * An id is this, plus 256 times a counter, plus the number of the partition that has assigned it. So is a revision,
- * unless it is a plain log index below this.
+ * unless it is a plain revision below this.
  */
 export const idBase: number = 2 ** 44;
 

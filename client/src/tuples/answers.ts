@@ -30,7 +30,7 @@ import type { Written } from './written.ts';
 export interface TupleMeta {
   /** Id of the tuple. It contains the partition and is never reused. */
   readonly id: number;
-  /** Position in the partition's log where the tuple was last changed. */
+  /** The number of the tuple's last change in its partition. */
   readonly revision: number;
   /** How often the tuple was taken and then returned to the space. */
   readonly deliveries: number;

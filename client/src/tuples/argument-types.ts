@@ -49,7 +49,7 @@ export type GivenTuple = readonly unknown[] | Named;
 export interface TupleVersion {
   /** The tuple's id. */
   readonly id: number;
-  /** Position in the partition's log where the tuple was last changed. */
+  /** The number of the tuple's last change in its partition. */
   readonly revision: number;
 }
 

@@ -17,7 +17,7 @@ export type PartitionId = GroupId & { readonly __partition: true };
 export type Term = Brand<number, 'Term'>;
 /**
  * Position in the log of a group, from 1. 0 is the position before the first entry. Revisions have this type too, but
- * equal the position only until a partition's first merge, and never in a child (protocol Y5).
+ * count commands (protocol Y5).
  */
 export type LogIndex = Brand<number, 'LogIndex'>;
 /**
@@ -60,7 +60,7 @@ export function counterOf(id: number): number {
   return Math.floor((id - idBase - 1) / partitionNumbers);
 }
 
-/** Like `counterOf`. A plain log index is its own counter. */
+/** Like `counterOf`. A plain revision is its own counter. */
 export function counterOfRevision(revision: LogIndex): number {
   return revision > idBase ? counterOf(revision) : revision;
 }

@@ -95,7 +95,7 @@ assert(frameBytesMax > logPayloadBytesMax, 'an entry must fit into a frame');
  */
 export const limits = {
   /**
-   * Maximum number of tuples in a write, take, expiry or drop. Limits the work of one entry
+   * Maximum number of tuples in a write, take, expiry or drop. Limits the work of one command
    * (semantics 3.2).
    */
   batchTuplesMax: 1_000,

@@ -52,8 +52,8 @@ export class Housekeeping {
 
   /**
    * Returns tuples to the space after a session has ended or its low watermark has moved. One log
-   * entry has room for a limited number. The rest waits in a replicated queue for more GIVE-BACK
-   * entries. Call it while tuples wait there.
+   * command has room for a limited number. The rest waits in a replicated queue for more GIVE-BACK
+   * commands. Call it while tuples wait there.
    */
   giveBack(): void {
     if (this.#isGivingBack) return;

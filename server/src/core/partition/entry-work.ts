@@ -1,5 +1,5 @@
 /**
- * Adds up the work of an entry before it changes anything (semantics 10.15, decision 0017). An entry of a few
+ * Adds up the work of a command before it changes anything (semantics 10.15, decision 0017). A command of a few
  * bytes can name a thousand large tuples, which each replica must read from files and copy into events.
  *
  * Everything here reads only replicated state, so all replicas get the same sum. Sums end soon after

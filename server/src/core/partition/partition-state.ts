@@ -54,7 +54,7 @@ const snapshotHeadBytes = 10 * 1_024;
 const snapshotItemBytes = 32;
 
 /**
- * An entry fails if it really needs this many times `entryWorkMax`. That takes a few seconds, so the partition
+ * A command fails if it really needs this many times `entryWorkMax`. That takes a few seconds, so the partition
  * stops before the watchdog ends the node.
  */
 const runawayFactor = 64;
@@ -138,7 +138,7 @@ export class PartitionState implements PartitionParts {
   failedCommand: Command | undefined;
   /** Entries that must have no effect. The recovery sets this before it replays them. */
   skips: readonly Skip[] = [];
-  /** The work of all entries since the state was loaded, and of the largest one. For metrics. */
+  /** The work of all commands since the state was loaded, and of the largest one. For metrics. */
   readonly entryWork: { total: number; max: number } = { total: 0, max: 0 };
   /** Number of lost tuples that no operator has accepted yet (semantics 4.31). */
   lostTuples = 0;
@@ -304,7 +304,7 @@ export class PartitionState implements PartitionParts {
   }
 
   /**
-   * Tuples whose lease, delay or claim has ended by this time: at most as many as one EXPIRE entry can
+   * Tuples whose lease, delay or claim has ended by this time: at most as many as one EXPIRE command can
    * handle (1,000 tuples and 1 MiB).
    */
   expiredRows(timestampMs: TimestampMs): TupleId[] {

@@ -22,7 +22,7 @@ export class Indexes implements RowObserver {
   #misses: number;
   #reviewedMs: number;
   #fullMs = Number.NEGATIVE_INFINITY;
-  /** The log entry that last changed an index, and the work of its updates (see `ComparisonMeter`). */
+  /** The command that last changed an index, and the work of its updates (see `ComparisonMeter`). */
   #entry = 0;
   #upkeepBytes = 0;
 

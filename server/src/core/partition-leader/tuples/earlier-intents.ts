@@ -52,10 +52,7 @@ export function earlierIntent(
 }
 
 /** Whether a waiting take matches a tuple that the intent adds or changes. */
-export function servesTake(
-  { state, waitQueue }: LeaderContext,
-  { space, effects }: Intent,
-): boolean {
+function servesTake({ state, waitQueue }: LeaderContext, { space, effects }: Intent): boolean {
   if (waitQueue.count === 0) return false;
   return effects.some(({ kind, tuple, contents }) => {
     const row = kind === 'insert' && tuple ? state.tuples.rowOf(tuple) : noRow;

@@ -321,9 +321,7 @@ export class EventLog {
 
 /** The parts of the state that an event is created from. */
 export interface EventParts {
-  /** Log index of the entry. */
-  readonly appliedIndex: LogIndex;
-  /** The revision of that entry. */
+  /** The revision of the command. */
   readonly revision: LogIndex;
   readonly timestampMs: TimestampMs;
   readonly tuples: TupleStore;

@@ -53,7 +53,7 @@ export function isSelectable(state: JobParts, row: Row, selection: JobSelection)
   return hasState && !rows.isExpired(row, state.timestampMs);
 }
 
-/** The first of these jobs that one entry can compare with each alternative, and change. At least one. */
+/** The first of these jobs that one command can compare with each alternative, and change. At least one. */
 export function firstJobs(
   state: JobParts,
   ids: readonly TupleId[],
@@ -66,7 +66,7 @@ export function firstJobs(
 
 /**
  * B1: cancels, deletes or retries jobs. Checks the work and the match of each job again, because it can have changed
- * meanwhile. `unreached` has the jobs that do not fit into this entry, or that an intent may lock.
+ * meanwhile. `unreached` has the jobs that do not fit into this command, or that an intent may lock.
  */
 export function changeJobs(
   state: JobParts,

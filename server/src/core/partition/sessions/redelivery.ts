@@ -1,7 +1,7 @@
 /**
  * Tuples that must return to the space, because their session has ended or its low watermark has
- * passed their take. One entry returns a limited number, so a session with many tuples can end at
- * once, and later entries return the rest in order. Until then a tuple is still handed over:
+ * passed their take. One command returns a limited number, so a session with many tuples can end at
+ * once, and later commands return the rest in order. Until then a tuple is still handed over:
  * receipts do not find it, and no call can take it.
  */
 
@@ -11,7 +11,7 @@ import type { StateLimits } from '../../../base/limits.ts';
 import { noRow, type Row } from '../store/rows.ts';
 
 /**
- * How much one entry can return: a number of tuples and their work, but always at least one tuple.
+ * How much one command can return: a number of tuples and their work, but always at least one tuple.
  */
 type ReturnLimits = Pick<StateLimits, 'batchTuplesMax' | 'batchWorkMax'>;
 
@@ -19,7 +19,7 @@ type ReturnLimits = Pick<StateLimits, 'batchTuplesMax' | 'batchWorkMax'>;
 export class Returns {
   readonly #limits: ReturnLimits;
   readonly #rows = new Fifo<Row>();
-  /** The entry that has returned tuples last, and how many. */
+  /** The command that has returned tuples last, and how many. */
   #entry = 0;
   #tuples = 0;
   #work = 0;
@@ -50,7 +50,7 @@ export class Returns {
   }
 
   /**
-   * Removes and returns the next row. `noRow` if there is none or the entry with this index has reached
+   * Removes and returns the next row. `noRow` if there is none or the command with this revision has reached
    * its limit.
    */
   next(entry: LogIndex, workOf: (row: Row) => number): Row {
@@ -60,7 +60,7 @@ export class Returns {
     return row;
   }
 
-  /** Whether the entry with this index can return one more tuple. If so, it counts the tuple. */
+  /** Whether the command with this revision can return one more tuple. If so, it counts the tuple. */
   admits(entry: LogIndex, work: number): boolean {
     this.#begin(entry);
     if (this.#tuples >= this.#limits.batchTuplesMax) return false;

@@ -1,7 +1,7 @@
 import type { StateLimits } from '../../../base/limits.ts';
 
 /**
- * Divides work that cannot be rejected into batches for one entry each, in order. An item above the limit is
+ * Divides work that cannot be rejected into batches for one command each, in order. An item above the limit is
  * alone in its batch. Without items, there is no batch.
  */
 export function* batches<Item>(

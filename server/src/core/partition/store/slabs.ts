@@ -72,8 +72,8 @@ export class Slabs {
   }
 
   /**
-   * Whether new tuples can be accepted. An eighth of the chunks is reserved, because a committed
-   * entry must always find room. That is much more than all entries in flight can need.
+   * Whether new tuples can be accepted. An eighth of the chunks is reserved, because a command
+   * must always find room.
    */
   get hasRoom(): boolean {
     return this.#chunks.length - this.#vacant.length < (chunksMax / 8) * 7;

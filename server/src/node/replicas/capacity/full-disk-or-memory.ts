@@ -118,7 +118,7 @@ export class FullNode {
     return this.#full;
   }
 
-  /** See `LeaderPorts`. Entries in flight do not count, so workers can exceed the reserve by those. */
+  /** See `LeaderPorts`. The disk lacks the entries in flight, so workers can exceed its reserve by those. */
   get usedReserveBytes(): number {
     const { logRoomBytes, segmentBytes } = this.#options;
     if (this.#full === 'disk' && logRoomBytes() < takesLogSegments * segmentBytes)
