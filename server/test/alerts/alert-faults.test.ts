@@ -320,12 +320,9 @@ test.serial(
     await watch.fire(['TupletDiskHung', 'TupletReplicaLagging'], {
       once: () => third.send({ slowSyncMs: 10_000 }),
       // The lag is counted in entries, which concurrent writes would share.
-      again: () =>
-        Promise.allSettled(
-          Array.from({ length: 1_600 }, (_, at) =>
-            space.transact((tx) => tx.write([`tag-${at % 16}`]), { timeoutMs: 1_000 }),
-          ),
-        ),
+      again: async () => {
+        for (const endMs = Date.now() + 2_000; Date.now() < endMs;) await write(space);
+      },
     });
     third.send({ slowSyncMs: 0 });
     // It counts the changes of 15 minutes, so the faults above may already have caused it.

@@ -329,7 +329,7 @@ groups:
           runbook: docs/reference/alerts.md#tupletmixedversions
       - alert: TupletReplicaLagging
         expr: |-
-          max by (namespace, job, peer) (tuplet_replica_lag_entries) > 10000
+          max by (namespace, job, peer) (tuplet_replica_lag_entries) > 1000
         for: 15m
         labels:
           severity: warning
