@@ -55,6 +55,8 @@ export class ClusterNode {
   readonly losses: string[] = [];
   /** The groups that have taken back entries which they had applied as leaders. Readers remove them. */
   readonly rewound: number[] = [];
+  /** The same groups, until their indexes are checked. */
+  readonly replaying: Set<number> = new Set();
   readonly id: number;
   readonly disk: SimDisk;
   readonly skew: ClockSkew;
@@ -135,7 +137,9 @@ export class ClusterNode {
       onEvent: (event) => {
         assert(event.kind !== 'contradiction', 'no message may contradict committed entries');
         if (event.kind === 'loss') this.losses.push(event.message);
-        if (event.kind === 'rewound') this.rewound.push(event.group);
+        if (event.kind !== 'rewound') return;
+        this.rewound.push(event.group);
+        this.replaying.add(event.group);
       },
     });
     if (!process.alive) return;

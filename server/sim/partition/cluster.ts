@@ -340,7 +340,9 @@ export class Cluster {
     const { term, committed, applied } = replica.status();
     const key = `${group}/${replica.id}/${node.lives}`;
     const before = this.#seen.get(key) ?? { term: 0, committed: 0, applied: 0 };
-    if (term < before.term || committed < before.committed || applied < before.applied) {
+    // L3: after a rewind, a replica applies its log again.
+    const appliedMin = node.replaying.delete(group) ? 0 : before.applied;
+    if (term < before.term || committed < before.committed || applied < appliedMin) {
       const was = `${before.term} ${before.committed} ${before.applied}`;
       this.#record.say(
         'monotonic',
