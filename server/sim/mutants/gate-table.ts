@@ -43,11 +43,14 @@ export const gateMutants: readonly Mutant[] = [
       'revision = 0;',
     ),
   ),
-  one(
-    'L3: the events of a stream skip the gate',
-    `${partition}/durable-reader.js`,
-    'readNext(state, after, listing, limits, durable);',
-    'readNext(state, after, listing, limits, Infinity);',
+  tested(
+    `${partition}/test/durable-reader.test.js`,
+    one(
+      'L3: the events of a stream skip the gate',
+      `${partition}/durable-reader.js`,
+      'readNext(state, after, listing, limits, durable);',
+      'readNext(state, after, listing, limits, Infinity);',
+    ),
   ),
   tested(
     `${partition}/test/durable-reader.test.js`,

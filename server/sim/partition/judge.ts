@@ -34,6 +34,12 @@ export function lagOf(cluster: Cluster, partitions: readonly PartitionId[]): num
   return lag;
 }
 
+/** Whether a member lacks a committed entry, or a leader has applied one that is not committed yet. */
+export function isBehind(cluster: Cluster, partitions: readonly PartitionId[]): boolean {
+  const leaders = partitions.flatMap((each) => cluster.leaderOf(each)?.host?.replicaOf(each) ?? []);
+  return lagOf(cluster, partitions) > 0 || leaders.some((each) => each.lastIndex > each.committed);
+}
+
 /** All members have applied the same entries and have the same state. */
 export function judgeAtRest(rest: AtRest): void {
   for (const partition of rest.partitions) judgePartition(rest, partition);

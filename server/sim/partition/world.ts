@@ -28,7 +28,7 @@ import { Cluster } from './cluster.ts';
 import type { ClusterNode } from './cluster-node.ts';
 import { inflict } from './faults.ts';
 import { Gateways } from './gateways.ts';
-import { judgeAtRest, lagOf } from './judge.ts';
+import { isBehind, judgeAtRest, lagOf } from './judge.ts';
 import { Machines } from './machines.ts';
 import { PartitionMembership } from './membership.ts';
 import { Onlookers } from './onlookers.ts';
@@ -510,7 +510,7 @@ export class ClusterWorld {
     this.record.recorder.quiet();
     await this.#scheduler.run(this.#scheduler.nowUs + 1_000_000);
     // Followers learn late that an entry is committed, and an idle leader also logs one now and then.
-    for (let tries = 0; tries < 20 && lagOf(this.cluster, this.partitions) > 0; tries += 1)
+    for (let tries = 0; tries < 20 && isBehind(this.cluster, this.partitions); tries += 1)
       await this.#scheduler.run(this.#scheduler.nowUs + 50_000);
     if (this.record.hasFailed) return;
     const { cluster, record } = this;
