@@ -1,7 +1,14 @@
 import { DecodeError, Fifo, type Writer } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import { FormatError } from '../../../base/format-error.ts';
-import type { GroupId, LogIndex, SpaceId, Term, TimestampMs } from '../../../base/ids.ts';
+import {
+  counterOfRevision,
+  type GroupId,
+  type LogIndex,
+  type SpaceId,
+  type Term,
+  type TimestampMs,
+} from '../../../base/ids.ts';
 import { logPayloadBytesMax, outageMsMax } from '../../../base/limits.ts';
 import { votersOf } from '../../../core/raft/configuration.ts';
 import { decodeChange } from '../../../core/raft/configuration-change-codec.ts';
@@ -30,10 +37,10 @@ const handOverWaitMs = 200;
  */
 const unreadableMs = 10_000;
 /**
- * A follower with more unapplied entries must not get the leadership, because it would answer no calls until it
+ * A follower with more unapplied commands must not get the leadership, because it would answer no calls until it
  * has applied them. A new replica often has many: it stores the log after its snapshot faster than it applies it.
  */
-const unappliedEntriesMax = 1_000;
+const unappliedCommandsMax = 1_000;
 
 /**
  * A snapshot of a group's state at one index, read in chunks. The group continues to work while it
@@ -199,7 +206,7 @@ export abstract class Group<Command, Outcome = unknown> {
   /** The index and the revision that each follower has applied, by replica, as far as it has told this one. */
   readonly appliedThere: Map<number, { readonly index: number; readonly revision: number }> =
     new Map();
-  /** The followers that were tainted, or had more than `unappliedEntriesMax`, at their last answer to a heartbeat. */
+  /** The followers that were tainted, or had more than `unappliedCommandsMax`, at their last answer to a heartbeat. */
   readonly lagging: Set<number> = new Set();
   /** Whether a snapshot from the leader is about to replace a tainted state. */
   isReplacing = false;
@@ -523,7 +530,12 @@ export abstract class Group<Command, Outcome = unknown> {
   /** Stores what a follower has told with its answer to a heartbeat. */
   onHeartbeatAnswer({ from, soundIndex, soundRevision, isDamaged, taintedIndex }: Message): void {
     this.appliedThere.set(from, { index: soundIndex, revision: soundRevision });
-    const lags = taintedIndex > 0 || this.soundIndex - soundIndex > unappliedEntriesMax;
+    // The map has no revisions, but only one command in each entry.
+    const unapplied = Math.max(
+      this.soundIndex - soundIndex,
+      counterOfRevision(this.durableRevision) - counterOfRevision(soundRevision as LogIndex),
+    );
+    const lags = taintedIndex > 0 || unapplied > unappliedCommandsMax;
     if (lags) this.lagging.add(from);
     else this.lagging.delete(from);
     if (isDamaged) this.#damagedThere.set(from, taintedIndex > 0 ? 'state' : 'files');

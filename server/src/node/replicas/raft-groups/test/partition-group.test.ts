@@ -444,4 +444,6 @@ test('a follower lags until it has applied most of what its leader has', (t) => 
   };
   t.deepEqual([laggingAfter(100), laggingAfter(4_900)], [[2], []]);
   t.deepEqual(laggingAfter(4_999, 5_000), [2], 'a tainted one lags until it has a new state');
+  Object.defineProperty(group, 'durableRevision', { value: 2_000 });
+  t.deepEqual(laggingAfter(4_990), [2], 'ten entries can have thousands of commands');
 });
